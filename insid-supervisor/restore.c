@@ -15,13 +15,10 @@
 #include "base/spawn.h"
 #include "insid-supervisor/child.h"
 
-#define RESTORE_MARK "restoring" /* node_paths.restoring */
-
 /* ---- the folder ---- */
 
-/* Files that insid makes before the node has data. The mark is removed last. */
-static const char *const restore_own_files[] = {"lock", "lock.workers", PATH_FILLED_IN,
-                                                RESTORE_MARK, NULL};
+/* Files that insid makes before the node has data. */
+static const char *const restore_own_files[] = {"lock", "lock.workers", PATH_FILLED_IN, NULL};
 
 /* An attempt that was interrupted leaves files, but no log. Its mark distinguishes it from a
  * damaged node, whose maps may be all that is left of its data. */
@@ -42,22 +39,11 @@ static int restore_refuse_folder(const struct node_paths *paths,
     return E_EXISTS;
 }
 
-static int restore_mark(const struct node_paths *paths)
-{
-    int fd = open(paths->restoring, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-    if (fd < 0) {
-        fprintf(stderr, "insid: cannot write %s: %s\n", paths->restoring, strerror(errno));
-        return E_IO;
-    }
-    close(fd);
-    return 0;
-}
-
-/* If nothing was restored, leaves the folder as it was found. */
+/* If no restore has begun, leaves the folder as it was found. */
 static void restore_tidy(const struct node_paths *paths, bool has_existed)
 {
     char path[PATH_JOIN_BYTES];
-    if (path_has_data(paths->data))
+    if (path_has_data(paths->data) || access(paths->restoring, F_OK) == 0)
         return;
     for (const char *const *name = restore_own_files; *name; name++) {
         path_join(path, paths->data, *name);
@@ -123,9 +109,8 @@ static int restore_run_locked(struct node *node, const struct config_file *file,
         return error;
     node->backup_fd = backup_fd;
     /* Another insid may have filled the folder before the lock was free. */
-    if (options->restores || options->rescues)
-        error = restore_folder_is_free(&node->paths) ? restore_mark(&node->paths)
-                                                     : restore_refuse_folder(&node->paths, options);
+    if ((options->restores || options->rescues) && !restore_folder_is_free(&node->paths))
+        error = restore_refuse_folder(&node->paths, options);
     error = error != 0 ? error : node_prepare_folder(node);
     error = error != 0 ? error : restore_run_raft(node, file, options, workers);
     restore_tidy(&node->paths, has_existed);
@@ -176,6 +161,32 @@ static int restore_open_source(const struct insid_options *options, int *out)
     return E_INVALID;
 }
 
+/* The mark of an interrupted attempt would keep the node from joining. */
+static int restore_unmark(struct node *node)
+{
+    if (access(node->paths.restoring, F_OK) != 0)
+        return 0;
+    int error = node_lock(node, node->config, node->self->id);
+    if (error != 0)
+        return error;
+    if (unlink(node->paths.restoring) != 0 && errno != ENOENT) {
+        fprintf(stderr, "insid: cannot remove %s: %s\n", node->paths.restoring, strerror(errno));
+        error = E_IO;
+    }
+    node_unlock(node);
+    return error;
+}
+
+static int restore_skip(struct node *node, const struct insid_options *options, bool is_free)
+{
+    const int error = is_free ? restore_unmark(node) : 0;
+    if (error == 0)
+        LOG_INFO("restore_skipped", LOG_STR("file", options->restores),
+                 LOG_STR("reason", is_free ? "only defaultLeader restores, and this node joins it"
+                                           : "the node's folder has data"));
+    return error;
+}
+
 static int restore_from_backup(struct node *node, const struct config_file *file,
                                const struct insid_options *options, const char *workers)
 {
@@ -185,12 +196,8 @@ static int restore_from_backup(struct node *node, const struct config_file *file
         return E_IO;
     }
     bool is_founder = strcmp(file->config.default_leader, options->node) == 0;
-    if (options->only_if_new && (!is_free || !is_founder)) { /* the backup may be gone by now */
-        LOG_INFO("restore_skipped", LOG_STR("file", options->restores),
-                 LOG_STR("reason", is_free ? "only defaultLeader restores, and this node joins it"
-                                           : "the node's folder has data"));
-        return 0;
-    }
+    if (options->only_if_new && (!is_free || !is_founder)) /* the backup may be gone by now */
+        return restore_skip(node, options, is_free);
     if (!is_free && !options->exits)
         return restore_refuse_folder(&node->paths, options);
     int error = restore_open_source(options, &node->backup_fd);

@@ -14,8 +14,8 @@
  * an interrupted attempt left. */
 bool restore_folder_is_free(const struct node_paths *paths);
 
-/* Returns 0 if the node may start. Otherwise the cause is on stderr, and the node's folder is as it
- * was. workers: the folder of the programs. */
+/* Returns 0 if the node may start. Otherwise the cause is on stderr, and the node's folder has no
+ * new data. workers: the folder of the programs. */
 int restore_prepare(const struct config_file *file, const struct insid_options *options,
                     const char *workers);
 

@@ -9,6 +9,7 @@
 #include "procs/raft/recovery/recovery_backup.h"
 #include "procs/raft/recovery/recovery_log.h"
 #include "procs/raft/recovery/rescue.h"
+#include "procs/raft/recovery/restore_mark.h"
 #include "procs/raft/replica.h"
 
 /* The process keeps freed memory while it works, because returning it and getting it back costs
@@ -47,6 +48,21 @@ static void raft_on_scrub(void *arg)
     replica_scrub(raft->replica);
 }
 
+/* A rescue node replaces no cluster, so every error that it reports counts as a refusal. */
+static int raft_rescue(struct process *process)
+{
+    bool is_new;
+    int error = restore_mark_write(&process->paths, &is_new);
+    if (error == 0 && process->founding.backup)
+        error = recovery_from_backup(process, PROC_FD_BACKUP);
+    else if (error == 0)
+        error = process->founding.has_archive ? rescue_from_archive(process)
+                                              : rescue_from_history(process);
+    if (error != 0 && is_new && !path_has_data(process->paths.data))
+        (void)restore_mark_remove(&process->paths);
+    return error;
+}
+
 static _Noreturn void raft_prepare(struct process *process)
 {
     int error;
@@ -54,11 +70,10 @@ static _Noreturn void raft_prepare(struct process *process)
         _exit(resolve_diagnose(process, PROC_FD_REPORT));
     if (process->founding.choice)
         _exit(resolve_run(process, PROC_FD_REPORT));
-    if (process->founding.backup)
+    if (process->founding.rescue)
+        error = raft_rescue(process);
+    else if (process->founding.backup)
         error = recovery_from_backup(process, PROC_FD_BACKUP);
-    else if (process->founding.rescue)
-        error = process->founding.has_archive ? rescue_from_archive(process)
-                                              : rescue_from_history(process);
     else
         error = recovery_prepare_log(process);
     _exit(error != 0 ? 1 : 0);

@@ -121,7 +121,7 @@ static bool replica_awaits_map(const struct replica *replica, enum proc worker)
 
 bool replica_check_maps(struct replica *replica)
 {
-    if (replica->maps.may_be_old && replica->streams.is_ok) {
+    if (replica->maps.may_be_old && replica->streams.is_ok && group_has_cluster(&replica->group)) {
         replica->maps.may_be_old = false;
         (void)marks_remove(&replica->process->paths, MARK_OLD_MAPS);
     }

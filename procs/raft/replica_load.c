@@ -46,6 +46,38 @@ static int replica_make_folder(const struct node_paths *paths)
     return error != 0 ? error : path_sync_folder(dirname(parent));
 }
 
+/* Without a log, the node would found an empty cluster, or help to found one. */
+static _Noreturn void replica_refuse_unfinished_restore(struct process *process)
+{
+    LOG_ERROR("restore_unfinished",
+              LOG_STR("reason", "insid --restore or --rescue has not finished; repeat it. To start "
+                                "without its data, run insid --resolve start-empty"),
+              LOG_STR("help", PROC_DIAGNOSE_HELP));
+    process_exit(process, PROC_EXIT_STOP_NODE);
+}
+
+/* In a new cluster the workers would discard their maps, which may be the last copy (I12). */
+static _Noreturn void replica_refuse_missing_log(struct process *process)
+{
+    LOG_ERROR("log_refused",
+              LOG_STR("reason", "the log is missing, and no other node has the data; put it back, "
+                                "or mount its volume"),
+              LOG_STR("folder", process->paths.log), LOG_STR("help", PROC_DIAGNOSE_HELP));
+    process_exit(process, PROC_EXIT_STOP_NODE);
+}
+
+/* The node may join a cluster, but not found one. A new log overwrites the proof, so a mark keeps
+ * it. */
+static void replica_note_missing_log(struct replica *replica)
+{
+    if (replica->process->config.node_count == 1)
+        replica_refuse_missing_log(replica->process);
+    const int error = marks_write(&replica->process->paths, MARK_OLD_MAPS, slice_text(""));
+    if (error != 0)
+        replica_give_up(replica, error);
+    replica->marks.has[MARK_OLD_MAPS] = true;
+}
+
 /* Returns whether it had to be repaired. */
 static bool replica_open_log(struct replica *replica, struct wal_state *state)
 {
@@ -55,6 +87,8 @@ static bool replica_open_log(struct replica *replica, struct wal_state *state)
         LOG_ERROR("log_not_made", LOG_STR("folder", paths->log), LOG_ERRNO(errno));
         replica_give_up(replica, E_IO);
     }
+    if (marks_prove_missing_log(paths))
+        replica_note_missing_log(replica);
     /* The mark has the proof from now on, and the operator accepts the loss by deleting it. An
      * outdated disk keeps log-end, so that deleting the mark alone does not let it vote. */
     if (replica->marks.loss == FINDING_DAMAGE || replica->marks.loss == FINDING_FORGOTTEN)
@@ -373,6 +407,8 @@ static void replica_make_cluster(struct replica *replica)
 {
     char id[2 * WAL_CLUSTER_BYTES + 1];
     bool is_resumed = group_is_cluster(replica->unfounded);
+    if (replica->marks.has[MARK_OLD_MAPS])
+        replica_refuse_missing_log(replica->process);
     int error =
         members_of_self(&replica->group.members, replica->group.raft_id, replica->process->self);
     if (is_resumed)
@@ -426,6 +462,8 @@ bool replica_load(struct replica *replica, struct wal_state *state)
     error = error != 0 ? error : marks_read(&replica->marks, &process->paths);
     if (error != 0)
         replica_give_up(replica, error);
+    if (replica->marks.has[MARK_RESTORING])
+        replica_refuse_unfinished_restore(process);
     (void)marks_remove(&process->paths, MARK_RECOVERY_WANTED); /* it counts for one start */
     if ((replica->marks.has[MARK_RECOVERY_WANTED] && process->found_anew) ||
         replica->marks.has[MARK_SEALED])

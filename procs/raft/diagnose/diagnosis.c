@@ -77,15 +77,17 @@ static const struct diagnosis_text {
                                  "A node stays out"},
     [SITUATION_ONLY_MAPS] = {"maps without a log",
                              "The log and the snapshots are missing. Check that their volume is "
-                             "mounted. A start begins as a new node, and discards the maps, which "
-                             "may be the last copy of the data. start-empty keeps them.",
+                             "mounted. The maps may be the last copy of the data, and the node "
+                             "discards them when it becomes a member of a cluster. It founds none "
+                             "while log-end proves that it had a log. start-empty keeps them.",
                              "Damaged data"},
     [SITUATION_UNWRITABLE] = {"files cannot be written",
                               "The data is in order. Correct the owner of the files, or check why "
                               "the volume is read-only.",
                               "Damaged data"},
     [SITUATION_RESTORING] = {"--restore or --rescue was interrupted",
-                             "Repeat it. A start without it begins with no data.",
+                             "The node does not start until you have repeated that command. To "
+                             "start without its data, choose start-empty.",
                              "All lost, with a backup"},
     [SITUATION_EMPTY] = {"no log",
                          "The node starts as a new one. It joins its cluster, or founds an empty "

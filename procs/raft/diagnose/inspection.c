@@ -251,6 +251,8 @@ static void inspection_read_marks(struct inspection *out, const struct process *
     facts->has_next = marks.has[MARK_NEXT];
     facts->is_replaced = recovery_id_replaces(marks.replaced_by, cluster);
     facts->is_restoring = marks.has[MARK_RESTORING];
+    facts->misses_log =
+        marks_prove_missing_log(paths) || (marks.has[MARK_OLD_MAPS] && !group_is_cluster(cluster));
     facts->has_founded_anew = survivors_is_used(&marks, cluster);
     facts->has_found_mark = !group_is_cluster(cluster) && found_once_is_over(process);
     facts->has_other_root_scope = inspection_has_other_root_scope(process);

@@ -11,7 +11,7 @@ static enum situation situation_of_log(const struct situation_facts *facts)
     case SITUATION_LOG_NONE:
         if (facts->is_restoring)
             return SITUATION_RESTORING;
-        return facts->has_maps ? SITUATION_ONLY_MAPS : SITUATION_EMPTY;
+        return facts->has_maps || facts->misses_log ? SITUATION_ONLY_MAPS : SITUATION_EMPTY;
     case SITUATION_LOG_SHORT:
         return SITUATION_LOST_END;
     case SITUATION_LOG_DAMAGED:
@@ -23,6 +23,8 @@ static enum situation situation_of_log(const struct situation_facts *facts)
     default:
         break;
     }
+    if (facts->misses_log)
+        return SITUATION_ONLY_MAPS;
     if (facts->lacks_snapshot)
         return SITUATION_NO_SNAPSHOT;
     if (facts->is_replaced)
@@ -61,7 +63,7 @@ enum situation situation_of(const struct situation_facts *facts)
 
 bool situation_is_clear(enum situation situation)
 {
-    return situation == SITUATION_NEW_LOG || situation >= SITUATION_RESTORING;
+    return situation == SITUATION_NEW_LOG || situation >= SITUATION_EMPTY;
 }
 
 /* A conflict's maps may be the last copy of its writes, so only a recorded loss moves them. */

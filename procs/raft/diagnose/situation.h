@@ -38,9 +38,9 @@ enum situation {
     SITUATION_REPLACED,
     SITUATION_REMOVED,
     SITUATION_OTHER_CLUSTER,
-    SITUATION_ONLY_MAPS,  /* a start succeeds, but discards what may be the last copy */
-    SITUATION_UNWRITABLE, /* in place of any later one, and of SITUATION_NEW_LOG */
     SITUATION_RESTORING,  /* --restore or --rescue was interrupted */
+    SITUATION_ONLY_MAPS,  /* the log is missing, so they may be the last copy */
+    SITUATION_UNWRITABLE, /* in place of any later one, and of SITUATION_NEW_LOG */
     SITUATION_EMPTY,
     SITUATION_LOSS_ACCEPTED,
     SITUATION_RESCUE,
@@ -65,6 +65,7 @@ struct situation_facts {
     enum situation_log log;
     bool has_files;            /* that start-empty would move */
     bool has_maps;             /* on the disk */
+    bool misses_log;           /* it has had one, and has not joined a cluster since */
     bool is_unwritable;        /* one of the node's folders */
     bool has_new_log;          /* a discard, a rejoin or a recovery has one step left */
     bool is_sealed;            /* log/sealed */

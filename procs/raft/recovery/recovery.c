@@ -60,7 +60,7 @@ static int recovery_replace(const struct node_paths *paths, const char *from, co
 }
 
 /* Removes the mark first, because it claims that the other files are complete. */
-static int recovery_remove(const struct node_paths *paths)
+int recovery_remove(const struct node_paths *paths)
 {
     char folder[PATH_JOIN_BYTES];
     if (path_find(path_join(folder, paths->data, RECOVERY_FOLDER)) == E_NOT_FOUND)

@@ -62,9 +62,10 @@ void recovery_store_root_scope(const struct recovery *recovery);
 /* Reads the cluster of the node's log; zeros: none. E_CORRUPT, E_FOREIGN, E_VERSION, E_IO. */
 int recovery_read_cluster(const struct process *process, uint8_t cluster[WAL_CLUSTER_BYTES]);
 
+/* Removes what an attempt has left, even if that is complete. */
+int recovery_remove(const struct node_paths *paths);
 /* Also at every start. Puts what is complete in the place of the node's log and snapshots, and
- * removes what is left of an attempt. The mark of insid --restore stays until the node has a log.
- */
+ * removes what is left of an attempt. The mark of restore_mark.h stays until the node has a log. */
 int recovery_finish(const struct node_paths *paths);
 
 #endif

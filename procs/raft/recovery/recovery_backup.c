@@ -22,6 +22,7 @@
 #include "procs/raft/recovery/recovery.h"
 #include "procs/raft/recovery/replay.h"
 #include "procs/raft/recovery/rescue.h"
+#include "procs/raft/recovery/restore_mark.h"
 
 #define BACKUP_ORIGIN "restored-from"
 #define BACKUP_ORIGIN_BYTES (WAL_CLUSTER_BYTES + 8)
@@ -36,11 +37,14 @@ struct backup_restore {
     struct replay *replay;     /* NULL: the source is not an archive */
     struct inquiry inquiry;
     struct recovery recovery;
+    bool is_refused; /* by the source or the peers: rule 3 of restore_mark.h */
 };
 
-static int backup_refuse(const struct backup_restore *restore, int error, const char *reason)
+static int backup_refuse(struct backup_restore *restore, int error, const char *reason)
 {
     const char *file = restore->process->founding.backup;
+    /* A backup of the temporary node is only incomplete if that node has failed. */
+    restore->is_refused = error == E_EXISTS || !restore->replay;
     if (restore->process->founding.rescue)
         return rescue_refuse(RESCUE_DAMAGED, file, "%s", reason);
     if (restore->inquiry.node[0] && error == E_EXISTS)
@@ -53,7 +57,7 @@ static int backup_refuse(const struct backup_restore *restore, int error, const 
 
 /* ---- reading ---- */
 
-static int backup_refuse_file(const struct backup_restore *restore, int error)
+static int backup_refuse_file(struct backup_restore *restore, int error)
 {
     char reason[PATH_BYTES + 256];
     const char *file = restore->process->founding.backup;
@@ -167,6 +171,9 @@ static bool backup_is_restored_here(const struct backup_restore *restore)
 static int backup_skip(struct backup_restore *restore, const char *reason)
 {
     struct stat info;
+    if (!restore->process->founding.is_read_only &&
+        restore_mark_remove(&restore->process->paths) != 0)
+        return E_IO;
     LOG_INFO("restore_skipped", LOG_STR("file", restore->process->founding.backup),
              LOG_STR("reason", reason));
     if (restore->replay)
@@ -202,7 +209,7 @@ static bool backup_is_restored_elsewhere(const struct backup_restore *restore)
 
 /* Returns E_EXISTS if the inquiry forbids a new cluster. An init container runs at every start, so
  * with --exit it must not replace the restored cluster when that has lost its leader. */
-static int backup_respect_others(const struct backup_restore *restore)
+static int backup_respect_others(struct backup_restore *restore)
 {
     const struct process_founding *founding = &restore->process->founding;
     const char *objection = inquiry_objection(&restore->inquiry);
@@ -245,6 +252,7 @@ static void backup_log_restored(const struct backup_restore *restore, const uint
 static int backup_replay(struct backup_restore *restore)
 {
     int error = replay_find(restore->replay);
+    restore->is_refused = error != 0;
     error = error != 0 ? error : replay_run(restore->replay);
     restore->fd = restore->replay->fd;
     error = error != 0 ? error : backup_read_manifest(restore);
@@ -281,6 +289,19 @@ static int backup_make_cluster(struct backup_restore *restore)
         recovery_store_root_scope(&restore->recovery);
         backup_log_restored(restore, old);
     }
+    return error;
+}
+
+/* An earlier attempt may have prepared another point, which a start must not put in place. */
+static int backup_make_marked(struct backup_restore *restore)
+{
+    const struct node_paths *paths = &restore->process->paths;
+    bool is_new;
+    int error = restore_mark_write(paths, &is_new);
+    error = error != 0 ? error : recovery_remove(paths);
+    error = error != 0 ? error : backup_make_cluster(restore);
+    if (restore->is_refused && is_new)
+        (void)restore_mark_remove(paths);
     return error;
 }
 
@@ -326,7 +347,7 @@ static int backup_restore(struct backup_restore *restore)
     error = backup_respect_others(restore);
     if (error == 0 && founding->is_read_only)
         error = backup_refuse(restore, E_EXISTS, "the node's folder " PROC_NOT_EMPTY);
-    return error != 0 ? error : backup_make_cluster(restore);
+    return error != 0 ? error : backup_make_marked(restore);
 }
 
 int recovery_from_backup(struct process *process, int fd)

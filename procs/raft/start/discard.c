@@ -7,6 +7,7 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "procs/raft/start/marks.h"
+#include "procs/raft/wal/wal_end_record.h"
 
 static int discard_failed(const char *path)
 {
@@ -20,7 +21,10 @@ int discard_finish(const struct node_paths *paths)
     if (error != 0)
         return error == E_NOT_FOUND ? 0 : error;
     FAILPOINT("discard");
+    char twin[PATH_JOIN_BYTES]; /* the records of the end would prove that a log is missing */
+    path_join(twin, paths->data, WAL_END_RECORD_TWIN);
     if (path_remove_tree(paths->log) != 0 || path_remove_tree(paths->snapshots) != 0 ||
+        path_remove_tree(twin) != 0 || path_remove_tree(paths->log_end) != 0 ||
         path_sync_folder(paths->data) != 0)
         return discard_failed(paths->data);
     FAILPOINT("discarded");

@@ -10,6 +10,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "procs/raft/members/recovery_id.h"
+#include "procs/raft/wal/wal_end_record.h"
 
 static const struct marks_file {
     const char *name;    /* in the node's folder */
@@ -174,6 +175,13 @@ int marks_read(struct marks *out, const struct node_paths *paths)
         out->has[MARK_RECOVERY_USED] = true; /* so that --found-anew is ignored */
     const int error = marks_read_id(paths, MARK_REPLACED, out->replaced_by, WAL_CLUSTER_BYTES);
     return error != 0 ? marks_explain(out, MARK_REPLACED, error) : 0;
+}
+
+bool marks_prove_missing_log(const struct node_paths *paths)
+{
+    char twin[PATH_JOIN_BYTES];
+    path_join(twin, paths->data, WAL_END_RECORD_TWIN);
+    return !path_has_data(paths->log) && (path_find(paths->log_end) == 0 || path_find(twin) == 0);
 }
 
 bool finding_is_from_peer(enum finding finding)

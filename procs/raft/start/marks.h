@@ -29,11 +29,11 @@ enum mark {
     MARK_OLD_MAPS,  /* this log is new, and the maps may still be those of an earlier one */
     MARK_RESCUE,    /* rescue_mark.h */
     MARK_REPLACED,  /* keeps an old member from serving while no node of the new cluster runs */
+    MARK_RESTORING, /* recovery/restore_mark.h */
     MARK_RECOVERY_WANTED, /* recovery/survivors.h. Rule 2 applies to no mark from here on */
     MARK_RECOVERY_USED,   /* the same */
     MARK_EARLIER_LOSS,    /* MARK_LOST of the log that was set aside last */
-    MARK_RESTORING,       /* insid --restore has begun */
-    MARK_RESTORED_FROM    /* the backup that it has read */
+    MARK_RESTORED_FROM    /* the backup that insid --restore has read */
 };
 #define MARKS (MARK_RESTORED_FROM + 1)
 
@@ -73,6 +73,8 @@ int marks_find(const struct node_paths *paths, enum mark mark, struct buf *conte
 int marks_write(const struct node_paths *paths, enum mark mark, struct slice content);
 int marks_remove(const struct node_paths *paths, enum mark mark);
 const char *marks_path(char out[PATH_JOIN_BYTES], const struct node_paths *paths, enum mark mark);
+/* Whether log/ is empty or missing, although a record of its end proves that there was a log. */
+bool marks_prove_missing_log(const struct node_paths *paths);
 
 bool finding_is_from_peer(enum finding finding);
 bool finding_is_outdated(enum finding finding);

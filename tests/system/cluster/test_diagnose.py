@@ -248,13 +248,53 @@ def test_the_step_by_hand_of_release_0_8_0_accepts_a_loss(stopped):
     assert kept(stopped.start()) == ["older"]
 
 
-def test_maps_without_a_log_are_named_before_a_start_discards_them(stopped):
+def lose_log(node):
     for name in "log", "snapshots":
-        shutil.rmtree(Path(stopped.data, name))
-    assert diagnose(stopped) == (1, "maps without a log", {"start-empty"})
+        shutil.rmtree(Path(node.data, name))
+
+
+def has_value(folder):
+    with Path(folder, "values/values.mdb").open("rb") as file:
+        return b"newest" in file.read(16 << 20)  # it is huge, and sparse
+
+
+@pytest.mark.parametrize("record", [None, "log-end", "end-of-log"])
+def test_a_single_node_without_its_log_keeps_its_maps(stopped, record):
+    lose_log(stopped)
+    if record:
+        Path(stopped.data, record).unlink()
+    for _ in range(2):
+        assert diagnose(stopped) == (1, "maps without a log", {"start-empty"})
+        assert not starts(stopped)
+    assert "the log is missing" in stopped.log.text()
     assert b"Loses: all data" in run_insid(stopped, "--diagnose").stdout
-    assert Path(resolve(stopped, "start-empty"), "values/values.mdb").exists()
+    assert has_value(resolve(stopped, "start-empty"))
     assert diagnose(stopped) == (0, "no log", set())
+    assert kept(stopped.start()) == []
+
+
+def test_nodes_without_their_logs_join_a_cluster_but_found_none(three):
+    first, *others = three.nodes
+    with closing(first.root()) as client:
+        expect(client.set("newest", "x"), 200)
+    three.allow("the log is missing", "event=(rebuild_ordered|child_gave_up)")
+    assert first.stop() == 0
+    lose_log(first)
+    assert kept(first.start()) == ["newest"]
+    three.wait_voters()
+    three.wait_equal()
+
+    for node in three.nodes:
+        assert node.stop() == 0
+        lose_log(node)
+    for node in others:
+        node.start(wait=False)
+    for _ in range(2):
+        assert not starts(first)
+        assert diagnose(first) == (1, "maps without a log", {"start-empty"})
+    for node in others:
+        assert node.stop() == 0
+    assert all(has_value(node.data) for node in three.nodes)
 
 
 @pytest.mark.root

@@ -249,6 +249,82 @@ def test_a_bad_backup_is_named_and_leaves_nothing(saved, tmp_path):
         assert not os.path.exists(node.data)
 
 
+def assert_unfinished(node):
+    start = run_insid(node)
+    assert start.returncode == 1 and b"event=restore_unfinished" in start.stderr
+    diagnosis = run_insid(node, "--diagnose")
+    assert diagnosis.returncode == 1 and b"--resolve start-empty" in diagnosis.stdout
+    assert b"--restore or --rescue was interrupted" in diagnosis.stdout
+
+
+def kill_at(failpoint, node, *options, stdin):
+    """Only raft is killed, as for lack of memory."""
+    fired = Path(node.folder, failpoint)
+    environment = {**os.environ, "INSI_TEST_FAIL": f"{failpoint}:kill:{fired}"}
+    words = command(node, *options, "-", "--exit")
+    run = subprocess.run(words, input=stdin, env=environment, timeout=60, check=False)
+    assert run.returncode == 1
+    fired.unlink()
+
+
+@pytest.mark.parametrize("way", ["--restore", "--rescue"])
+def test_start_empty_ends_an_unfinished_restore(saved, way):
+    node, backup = saved
+    kill_at("anew_unmarked", node, way, stdin=backup)
+    assert run_insid(node, way, "-", "--exit", stdin=b"no backup").returncode == 1
+    assert_unfinished(node)
+    assert run_insid(node, "--resolve", "start-empty").returncode == 0
+    assert run_insid(node, "--diagnose").returncode == 0
+    with closing(node.start().root()) as root:
+        expect(root.get("key"), 404)
+
+
+def test_a_whole_state_starts_unless_another_restore_has_begun(saved):
+    node, backup = saved
+    kill_at("anew_marked", node, "--restore", stdin=backup)
+    assert run_insid(node, "--restore", "-", "--exit", stdin=backup[:-1]).returncode == 1
+    assert_unfinished(node)
+    kill_at("anew_marked", node, "--restore", stdin=backup)
+    assert run_insid(node, "--diagnose").returncode == 0
+    assert read(node.start()) == "saved"
+
+
+def test_an_init_container_that_skips_lets_its_node_join(make_three):
+    """The other nodes come back with their data, after a restore has begun without them."""
+    three = make_three(raft=FAST)
+    three.allow("event=rebuild_ordered")
+    first, second, third = three.nodes
+    write(first, "old")
+    backup = back_up(first)
+    write(first, "new")
+    three.wait_equal()
+    for node in three.nodes:
+        node.kill()
+    wipe(first)
+    waiting = command(first, "--restore", "-", "--if-new", "--exit")
+    with subprocess.Popen(waiting, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+        process.stdin.write(backup[:4096])
+        process.stdin.flush()
+        assert any(b"event=restore_waits" in line for line in process.stderr)
+        process.kill()
+    assert run_insid(first, "--diagnose").returncode == 0, "waiting is not restoring"
+
+    kill_at("anew_marked", first, "--restore", stdin=backup)
+    for node in second, third:
+        node.start(wait=False)
+    assert b"event=restore_skipped" in restore(first, backup, "--if-new")
+    assert not files(first)
+    assert read(first.start()) == "new"
+
+    three.wait_voters()
+    second.kill()
+    wipe(second)
+    Path(second.data, "restoring").touch()  # as 0.10.0 leaves it, with another defaultLeader
+    assert_unfinished(second)
+    assert b"only defaultLeader restores" in restore(second, backup, "--if-new")
+    assert read(second.start()) == "new"
+
+
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
 def test_an_interrupted_restore_fails_and_can_be_repeated(saved, number):
     node, backup = saved
@@ -259,6 +335,9 @@ def test_an_interrupted_restore_fails_and_can_be_repeated(saved, number):
         until(lambda: os.path.exists(f"{node.data}/anew"), "the restore has begun")
         process.send_signal(number)
         assert process.wait(10) != 0
+    assert_unfinished(node)
+    assert run_insid(node, "--restore", "-", "--exit", stdin=backup[:-1]).returncode == 1
+    assert_unfinished(node)
     restore(node, backup)
     node.start()
     assert read(node) == "saved"

@@ -41,7 +41,7 @@ static bool has_obstacle(const struct situation_facts *facts)
     if (facts->is_sealed || facts->is_halted || facts->is_lost || facts->has_next)
         return true;
     if (facts->log == SITUATION_LOG_NONE)
-        return facts->has_maps && !facts->is_restoring;
+        return facts->has_maps || facts->is_restoring;
     return facts->log != SITUATION_LOG_USABLE || facts->lacks_snapshot || facts->is_replaced ||
            facts->is_removed || facts->is_in_other_cluster;
 }
@@ -102,6 +102,8 @@ Test(situation, a_folder_has_exactly_these_choices_open_and_done)
         {{.is_restoring = true}, SITUATION_RESTORING, BIT(START_EMPTY), 0},
         {{.has_found_mark = true}, SITUATION_EMPTY, BIT(ALLOW_FOUND), BIT(START_EMPTY)},
         {{.has_found_mark = true, .has_maps = true}, SITUATION_ONLY_MAPS, 0, 0},
+        {{.misses_log = true, .has_files = true}, SITUATION_ONLY_MAPS, BIT(START_EMPTY), 0},
+        {{USABLE, .misses_log = true, .has_files = true}, SITUATION_ONLY_MAPS, BIT(START_EMPTY), 0},
         {{USABLE}, SITUATION_READY, 0, 0},
         {{USABLE, .is_rescue = true}, SITUATION_RESCUE, 0, 0},
         {{USABLE, .accepts_loss = true}, SITUATION_LOSS_ACCEPTED, 0, BIT(ACCEPT_LOSS)},
