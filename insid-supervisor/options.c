@@ -144,9 +144,11 @@ static bool options_set_mode(struct insid_options *options, bool *chosen, enum i
 static int options_finish_rescue(const struct insid_options *options)
 {
     struct rescue_point point;
-    if (options->before && rescue_point_parse(&point, options->before) != 0)
-        return options_refuse("--before needs an index above 0, or a time with its zone, such as "
-                              "2027-01-31T09:30:00Z or 2027-01-31T10:30:00+01:00");
+    if (options->before && rescue_point_parse(&point, options->before) != 0) {
+        char what[256];
+        snprintf(what, sizeof(what), "--before %s", rescue_point_explain(options->before));
+        return options_refuse(what);
+    }
     if (!options->rescues)
         return options->before && !options->restores
                    ? options_refuse("--before requires --rescue or --restore")

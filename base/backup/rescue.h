@@ -21,8 +21,10 @@ struct rescue_point {
     uint64_t wall_ms; /* rounded down, so that no write of that time is before the point */
 };
 
-/* Parses an index above 0, or a time of RFC 3339 since 1970, with its zone. E_INVALID. */
+/* Parses an index above 0, or a time with its zone (base/date.h). E_INVALID. */
 int rescue_point_parse(struct rescue_point *out, const char *text);
+/* Why that has refused a text, as the words that follow the flag's name in a message. */
+const char *rescue_point_explain(const char *text);
 
 /* Logs rescue_refused, and returns E_DENIED. */
 __attribute__((format(printf, 3, 4))) int rescue_refuse(const char *reason, const char *source,

@@ -48,10 +48,7 @@ static int undo_parse_point(const char *flag, const char *text, json_int_t *out_
     struct rescue_point point;
     char now[CLOCK_RFC3339_BYTES];
     if (rescue_point_parse(&point, text) != 0 || point.index > INT64_MAX) {
-        print_error("Error",
-                    "%s needs an index above 0, or a time with its zone, such as "
-                    "2027-01-31T09:30:00Z or 2027-01-31T10:30:00+01:00",
-                    flag);
+        print_error("Error", "%s %s", flag, rescue_point_explain(text));
         return E_USAGE;
     }
     *out_index = (json_int_t)point.index;

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/backup/rescue.h"
 #include "base/check.h"
+#include "base/date.h"
 #include "base/error.h"
 #include "insic/command.h"
 #include "insic/net/url.h"
@@ -34,8 +34,8 @@ json_int_t copy_number(const json_t *row, const char *member)
 
 uint64_t copy_date_ms(const json_t *row, const char *member)
 {
-    struct rescue_point point;
-    return rescue_point_parse(&point, copy_text(row, member)) == 0 ? point.wall_ms : 0;
+    uint64_t ms;
+    return date_parse(copy_text(row, member), &ms) == 0 ? ms : 0;
 }
 
 size_t copy_row_bytes(const json_t *row)
