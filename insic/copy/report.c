@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "insic/text/print.h"
@@ -10,6 +11,7 @@
 
 #define REPORT_KEYS 20        /* of each outcome, in text */
 #define REPORT_VALUE_BYTES 60 /* in text */
+#define REPORT_RECORD_BYTES 256
 #define REPORT_JSON_BEGIN "{\"keys\":["
 
 static const char *report_word(enum copy_outcome outcome, bool is_dry)
@@ -59,6 +61,29 @@ static bool report_has_keys(const struct copy *copy)
     return copy->differing[COPY_KEPT] + copy->differing[COPY_OVERWRITTEN] > 0;
 }
 
+/* The libraries keep a schedule's last time and its expression in two values
+ * (docs/reference/clients.md). */
+static bool report_is_of_schedule(const json_t *row)
+{
+    const char *key = copy_text(row, "key"), *value = copy_text(row, "value");
+    if (strstr(key, "/schedule/") && value[0] && value[strspn(value, "0123456789")] == '\0')
+        return true;
+    return strstr(key, "/cron/") && strstr(value, "\"cron\"");
+}
+
+static void report_warn_of_schedule(struct copy *copy, const json_t *row, const json_t *present)
+{
+    if (copy->reverted_schedules++ < REPORT_KEYS)
+        print_error("Warning",
+                    "the %s reverts '%s', the record of a schedule, so a job may run twice. To "
+                    "prevent that, set it to '%.*s' before its programs start",
+                    copy_verb(copy), copy_text(row, "key"), REPORT_RECORD_BYTES,
+                    copy_text(present, "value"));
+    else if (copy->reverted_schedules == REPORT_KEYS + 1)
+        print_error("Warning", "the %s reverts more records of schedules; -o json shows all keys",
+                    copy_verb(copy));
+}
+
 void copy_report_key(struct copy *copy, enum copy_kind kind, enum copy_outcome outcome,
                      const json_t *row, const json_t *present)
 {
@@ -87,6 +112,8 @@ void copy_report_key(struct copy *copy, enum copy_kind kind, enum copy_outcome o
         putchar('\n');
     }
     copy->differing[outcome]++;
+    if (kind == COPY_VALUES && outcome == COPY_OVERWRITTEN && report_is_of_schedule(row))
+        report_warn_of_schedule(copy, row, present);
 }
 
 /* ---- the end ---- */

@@ -7,6 +7,7 @@
 #include "base/error.h"
 #include "base/hash.h"
 #include "insic/copy/cache.h"
+#include "insic/copy/deletions.h"
 #include "insic/copy/keys.h"
 #include "insic/copy/queue.h"
 #include "insic/copy/report.h"
@@ -77,6 +78,8 @@ static int copy_run_keys(struct copy *copy, const struct arguments *arguments)
     int error = copy_enter(copy, arguments);
     error = error != 0 ? error : copy_keys(copy, arguments->list[0]);
     error = error != 0 ? error : copy_cache_report(copy, arguments->list[0]);
+    if (error == 0 && copy->is_undo)
+        copy_deletions_warn(copy, arguments->list[0]);
     if (error != 0 || !copy_report_is_empty(copy))
         return error;
     print_error("Error",

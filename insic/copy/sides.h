@@ -57,6 +57,7 @@ struct copy {
     uint64_t differing[COPY_OUTCOMES]; /* keys, by their outcome */
     uint64_t differing_queues;         /* that keep other settings */
     uint64_t cache_left_out;
+    uint64_t reverted_schedules; /* overwritten values of the libraries' schedules */
 };
 
 extern const char *const copy_kind_names[COPY_KINDS];

@@ -2,11 +2,13 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
 import tempfile
 from contextlib import closing, contextmanager
+from datetime import datetime
 from pathlib import Path
 
 import pytest
@@ -207,6 +209,49 @@ def test_a_point_after_the_mistake_gets_a_hint(mistake):
     index_of(mistake.root.delete("k"))
     run = mistake.undo("keys", "k", "--yes", "--before", index_of(mistake.root.set("other", "")))
     assert run.status == 1 and "take an earlier point" in run.error
+
+
+def test_the_time_of_an_audit_line_gets_a_warning_with_the_index_that_works(mistake):
+    root = mistake.root
+    for key in "cart:back", "cart:a1", "cart:b1", "cart:c1":
+        index_of(root.set(key, "v"))
+    index_of(root.delete("cart:back"))
+    index_of(root.set("cart:back", "v"))
+    first = index_of(root.post("/delete/prefix", {"prefix": "cart:a"}))
+    second = index_of(root.post("/delete/prefix", {"prefix": "cart:b"}))
+    late = datetime.fromisoformat(rescue.moment()).strftime("%a %F %T.%f UTC")
+    index_of(root.post("/delete/prefix", {"prefix": "cart:c"}))
+    run = mistake.undo("keys", "cart:", "--yes", "--exit-codes", "--before", late)
+    assert run.status == 0 and f"the point, from index {first} to {second}," in run.error
+    assert f"give --before {first}\n" in run.error
+    run = mistake.undo("keys", "cart:", "--yes", "--before", first)
+    assert run.status == 0 and "Warning" not in run.error and root.get("cart:a1").data == "v"
+
+
+def test_deleted_counters_of_a_tenant_get_that_warning_after_a_snapshot(mistake):
+    with closing(mistake.cluster.tenant("shop")) as shop:
+        scope = expect(shop.get_path("/limits"), 200).json["scope"]
+        index_of(shop.post("/atomic/new", {"key": "n", "value": 1}))
+        back_up(mistake.node)
+        deleted = index_of(shop.post("/atomic/delete", {"key": "n"}))
+        late = index_of(shop.set("other", ""))
+    run = mistake.undo("keys", "n", "--scope", scope, "--dry-run", "--before", late)
+    assert run.status == 1 and "Warning: counters with this prefix were deleted" in run.error
+    assert f"at index {deleted}," in run.error
+
+
+def test_a_reverted_schedule_gets_a_warning(mistake):
+    def write(number):
+        values = {"q/schedule/s": str(number), "q/cron/s": f'{{"cron":"0 {number} * * *"}}'}
+        values["trains/schedule/monday"] = f"at {number}"
+        return [index_of(mistake.root.set(*item)) for item in values.items()]
+
+    write(1)
+    before = write(2)[0]
+    run = mistake.undo("keys", "", "--yes", "--exit-codes", "--before", before, "--until", "now")
+    assert run.status == 0 and run.error.count("the record of a schedule") == 2
+    assert re.search("Warning: .*'q/schedule/s'.* set it to '2'", run.error)
+    assert mistake.root.get("q/schedule/s").data == "1"
 
 
 @pytest.mark.root
