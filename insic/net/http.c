@@ -4,7 +4,6 @@
 #include <curl/curl.h>
 #include <errno.h>
 #include <limits.h>
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +15,7 @@
 #include "base/limits.h"
 #include "base/version.h"
 #include "insic/net/head.h"
+#include "insic/net/lookup.h"
 #include "insic/text/print.h"
 
 /* The largest value with every byte escaped ("\u0001"), and the JSON around it. */
@@ -29,7 +29,6 @@
 #define HTTP_KEEPALIVE_IDLE_S 15L
 #define HTTP_KEEPALIVE_PROBE_S 5L
 #define HTTP_RETRY_LEAST_MS 100 /* for Retry-After: 0 */
-#define HTTP_RETRY_TAKES_MS 500 /* with less time, the outcome of a write might remain unknown */
 #define HTTP_REPEAT_PAUSE_MS 1000
 #define HTTP_POLL_MS 1000 /* as in curl_easy_perform */
 
@@ -40,7 +39,8 @@ struct insic_http {
     struct repeats *left; /* requests that keep a place for their successors; a list */
 
     /* the open request */
-    struct curl_slist *headers, *connect_to;
+    const struct target *target;
+    struct curl_slist *headers, *connect_to, *addresses;
     const char *fallback; /* that of its target, until it is used */
     bool is_added;        /* to multi */
     char error[CURL_ERROR_SIZE];
@@ -56,7 +56,8 @@ static void http_drop_request(struct insic_http *http)
     curl_easy_reset(http->easy); /* its options point to memory that is freed here */
     curl_slist_free_all(http->headers);
     curl_slist_free_all(http->connect_to);
-    http->headers = http->connect_to = NULL;
+    curl_slist_free_all(http->addresses);
+    http->headers = http->connect_to = http->addresses = NULL;
 }
 
 static void http_close_handles(struct insic_http *http)
@@ -133,6 +134,11 @@ static void http_set_tls(struct insic_http *http)
         http_set_system_cas(http);
     if (http->options.ca_only)
         HTTP_SET(http, CURLOPT_CAPATH, NULL);
+    /* Each connection checks its server against the present file of CAs, which may be replaced. */
+    HTTP_SET(http, CURLOPT_SSL_SESSIONID_CACHE, 0L);
+#if LIBCURL_VERSION_NUM >= 0x075700 /* 7.87 */
+    HTTP_SET(http, CURLOPT_CA_CACHE_TIMEOUT, 0L);
+#endif
 }
 
 /* Sets the options that all requests share. */
@@ -565,6 +571,37 @@ static bool http_falls_back(struct insic_http *http, CURLcode code)
     return true;
 }
 
+static void http_set_target(struct insic_http *http, const struct target *target)
+{
+    http->target = target;
+    http->addresses = lookup_append(target->fallback_lookup, lookup_append(target->lookup, NULL));
+    HTTP_SET(http, CURLOPT_RESOLVE, http->addresses);
+    http_connect_to(http, target->connect_to);
+    http->fallback = target->fallback;
+    if (lookup_has_failed(target->lookup))
+        (void)http_falls_back(http, CURLE_COULDNT_RESOLVE_HOST);
+}
+
+/* Returns 0 if the request can begin, or E_TIMEOUT with the reason in the answer. */
+static int http_await_lookup(const struct insic_http *http, const struct http_request *request,
+                             struct http_answer *answer)
+{
+    const struct target *target = request->target;
+    const uint64_t begun_ms = clock_boot_ms(), patience_ms = http->options.lookup_ms;
+    int error = E_BUSY, wait_ms = HTTP_POLL_MS;
+    for (; error == E_BUSY && !http_must_leave(request, begun_ms, &wait_ms);
+         wait_ms = HTTP_POLL_MS) {
+        error = lookup_wait(target->lookup, patience_ms, wait_ms);
+        if (error == 0 && lookup_has_failed(target->lookup))
+            error = lookup_wait(target->fallback_lookup, patience_ms, wait_ms);
+    }
+    if (error == 0)
+        return 0;
+    *answer = (struct http_answer){.problem = "the lookup of its name has timed out"};
+    buf_init(&answer->body, HTTP_ANSWER_BYTES_MAX);
+    return E_TIMEOUT;
+}
+
 static size_t http_on_send(char *out, size_t size, size_t count, void *arg)
 {
     struct slice *rest = arg;
@@ -670,12 +707,17 @@ static void http_begin(struct insic_http *http, const struct http_request *reque
     http->headers = http_headers(request, follow ? follow->stream : NULL);
     HTTP_SET(http, CURLOPT_HTTPHEADER, http->headers);
     HTTP_SET(http, CURLOPT_CUSTOMREQUEST, request->method);
-    http_connect_to(http, target->connect_to);
-    http->fallback = target->fallback;
+    http_set_target(http, target);
     if (request->body)
         http_set_body(http, request->body);
     else if (request->upload)
         http_set_upload(http, request);
+}
+
+static void http_expire_lookups(const struct target *target)
+{
+    lookup_expire(target->lookup);
+    lookup_expire(target->fallback_lookup);
 }
 
 static int http_end(struct insic_http *http, CURLcode code, struct http_answer *answer)
@@ -684,6 +726,8 @@ static int http_end(struct insic_http *http, CURLcode code, struct http_answer *
         http_take_headers(http, answer);
     else
         http_explain(http, code, answer);
+    if (code != CURLE_OK)
+        http_expire_lookups(http->target);
     http_drop_request(http);
     if (code == CURLE_SEND_FAIL_REWIND) /* libcurl 8.14 would fail the next request with it, too */
         http_disconnect(http);
@@ -711,19 +755,24 @@ static int http_exchange(struct insic_http *http, const struct http_request *req
 int http_send(struct insic_http *http, const struct http_request *request,
               struct http_answer *answer)
 {
-    return http_exchange(http, request, NULL, answer);
+    const int error = http_await_lookup(http, request, answer);
+    return error != 0 ? error : http_exchange(http, request, NULL, answer);
 }
 
 int http_stream(struct insic_http *http, const struct http_request *request,
                 const struct http_stream *stream, struct http_answer *answer)
 {
+    int error = http_await_lookup(http, request, answer);
+    if (error != 0)
+        return error;
     struct follow follow = {.http = http,
                             .request = request,
                             .stream = stream,
                             .answer = answer,
                             .sent_ms = clock_boot_ms(),
                             .deadline_ms = clock_boot_ms() + request->timeout_ms};
-    int error = http_exchange(http, request, &follow, answer);
+    error = http_exchange(http, request, &follow, answer);
+    http_expire_lookups(request->target);
     return follow_result(&follow, error);
 }
 
@@ -741,6 +790,7 @@ struct http_request http_probe_request(const struct target *target, const char *
 void http_start(struct insic_http *http, const struct http_request *request,
                 struct http_answer *answer)
 {
+    (void)lookup_wait(request->target->lookup, 0, 0); /* renews its result for the next request */
     http_begin(http, request, NULL, answer);
 }
 
@@ -751,50 +801,4 @@ bool http_poll(struct insic_http *http, struct http_answer *answer)
         return false;
     (void)http_end(http, code, answer);
     return true;
-}
-
-/* ---- answers ---- */
-
-json_t *http_answer_json(const struct http_answer *answer)
-{
-    if (answer->body.len == 0)
-        return NULL;
-    return json_loadb((const char *)answer->body.data, answer->body.len, JSON_ALLOW_NUL, NULL);
-}
-
-bool http_answer_is_foreign(const struct http_answer *answer)
-{
-    if (answer->status / 100 == 2) /* it may be large, so its first byte decides */
-        return answer->body.len == 0 || answer->body.data[0] != '{';
-    json_t *json = http_answer_json(answer);
-    bool has_type = json_string_length(json_object_get(json, "error_type")) > 0;
-    json_decref(json);
-    return answer->status != 0 && !has_type;
-}
-
-bool http_answer_refuses_client(const struct http_answer *answer)
-{
-    long status = answer->status;
-    if (status == 400 || status == 413 || status == 414 || status == 429 || status == 431)
-        return false;
-    return status == 401 || http_answer_is_foreign(answer);
-}
-
-bool http_answer_refuses_token(const struct http_answer *answer)
-{
-    return answer->status == 401 && !http_answer_is_foreign(answer);
-}
-
-bool http_await_retry(const struct http_answer *answer, uint64_t deadline_ms)
-{
-    if (answer->retry_ms == 0 ||
-        clock_boot_ms() + answer->retry_ms + HTTP_RETRY_TAKES_MS > deadline_ms)
-        return false;
-    (void)poll(NULL, 0, (int)answer->retry_ms);
-    return true;
-}
-
-void http_answer_fini(struct http_answer *answer)
-{
-    buf_fini(&answer->body);
 }

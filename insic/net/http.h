@@ -19,9 +19,10 @@
 struct insic_http;
 
 struct http_options {
-    const char *ca;   /* file with the certificates to trust; NULL: the system's */
-    bool ca_only;     /* trust no others than those of ca */
-    bool skip_verify; /* accept any certificate */
+    const char *ca;     /* file with the certificates to trust; NULL: the system's */
+    bool ca_only;       /* trust no others than those of ca */
+    bool skip_verify;   /* accept any certificate */
+    uint64_t lookup_ms; /* for the first lookup of a name; a request's own limits begin after it */
 };
 
 /* Strings of the options must live as long as the result. */

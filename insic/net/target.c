@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/token.h"
+#include "insic/net/lookup.h"
 #include "insic/text/print.h"
 
 #define TARGET_API "/db/api/v1"
@@ -67,11 +68,28 @@ static char *target_endpoint_url(const char *endpoint)
     return text;
 }
 
+static struct lookup *target_lookup_of(const char *text)
+{
+    CURLU *url = curl_url();
+    char *host = NULL, *port = NULL;
+    struct lookup *lookup = NULL;
+    CHECK(url);
+    if (curl_url_set(url, CURLUPART_URL, text, 0) == CURLUE_OK &&
+        curl_url_get(url, CURLUPART_HOST, &host, 0) == CURLUE_OK &&
+        curl_url_get(url, CURLUPART_PORT, &port, CURLU_DEFAULT_PORT) == CURLUE_OK)
+        lookup = lookup_new(host, (unsigned)strtoul(port, NULL, 10));
+    curl_free(host);
+    curl_free(port);
+    curl_url_cleanup(url);
+    return lookup;
+}
+
 static int target_from_endpoint(struct targets *targets, const char *origin, const char *endpoint)
 {
     char *url = target_endpoint_url(endpoint);
     if (url && targets->count < LIMIT_NODES) {
-        targets->list[targets->count++] = (struct target){.name = mem_copy_string(url), .url = url};
+        targets->list[targets->count++] = (struct target){
+            .name = mem_copy_string(url), .url = url, .lookup = target_lookup_of(url)};
         return 0;
     }
     if (url)
@@ -133,6 +151,9 @@ static void target_from_node(struct targets *targets, const struct config *confi
             target_format("%s:%u:%s:%u", name, port, domain[0] ? host : loopback, port);
     else if (domain[0])
         target->connect_to = target_format("%s:%u:%s:%u", domain, port, host, port);
+    target->lookup = lookup_new(target->connect_to ? host : name, port);
+    if (target->fallback && domain[0])
+        target->fallback_lookup = lookup_new(host, port);
     target->id = node->id;
     target->name = target_format("%s (%s)", node->id, target->url);
     free(host);

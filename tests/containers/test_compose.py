@@ -3,16 +3,17 @@ play Compose: a name resolves only while its container runs."""
 
 import re
 import shutil
+import socket
 from pathlib import Path
 
 import pytest
 import yaml
-from name_server import NameServer
 
 from harness.archives import wait_archived
 from harness.client import Client, expect
 from harness.load import SteadyWrites
-from harness.network import address
+from harness.name_server import NameServer
+from harness.network import HUB, address
 from harness.rescue import HISTORY, undo_keys_script
 from harness.wait import until
 
@@ -32,8 +33,8 @@ class Project:
     def __init__(self, image, make_container, network, folder):
         self.image, self.make_container, self.network = image, make_container, network
         self.folder = folder
-        self.server = NameServer(network)
-        (folder / "resolv.conf").write_text(NameServer.RESOLV_CONF)
+        self.server = NameServer(network.hub.socket(socket.SOCK_DGRAM), HUB)
+        (folder / "resolv.conf").write_text(f"nameserver {HUB}\n")
         (folder / "resolv.conf").chmod(0o644)
         self.containers = {}
         self.configs = {name: TOP / config["file"] for name, config in COMPOSE["configs"].items()}

@@ -1,10 +1,8 @@
-"""A name server at the hub of a Network, as container engines have one."""
+"""A name server of the test's own."""
 
 import socket
 import struct
 import threading
-
-from harness.network import HUB
 
 HEADER_BYTES = 12
 TYPE_A = b"\0\1"
@@ -12,19 +10,18 @@ ANSWERED, NO_SUCH_NAME = 0x8580, 0x8583
 
 
 class NameServer:
-    """Answers with the IPv4 addresses in `names`, which a test may change at any time."""
+    """Answers with the IPv4 addresses in `names`, which a test may change at any time. While it
+    `is_dead`, it answers nothing. It takes a UDP socket, and binds that to the host."""
 
-    RESOLV_CONF = f"nameserver {HUB}\n"
-
-    def __init__(self, network):
-        self.names = {}
-        self._socket = network.hub.socket(socket.SOCK_DGRAM)
-        self._socket.bind((HUB, 53))
+    def __init__(self, udp, host):
+        self.names, self.is_dead = {}, False
+        self._socket = udp
+        self._socket.bind((host, 53))
         self._thread = threading.Thread(target=self._serve, daemon=True)
         self._thread.start()
 
     def close(self):
-        self._socket.sendto(b"", (HUB, 53))
+        self._socket.sendto(b"", self._socket.getsockname())
         self._thread.join()
         self._socket.close()
 
@@ -33,7 +30,8 @@ class NameServer:
             query, sender = self._socket.recvfrom(512)
             if not query:
                 return
-            self._socket.sendto(self._answer(query), sender)
+            if not self.is_dead:
+                self._socket.sendto(self._answer(query), sender)
 
     def _answer(self, query):
         labels, at = [], HEADER_BYTES
