@@ -12,6 +12,7 @@
 
 #include "base/clock.h"
 #include "base/error.h"
+#include "base/loopback.h"
 
 #define LISTEN_BACKLOG 4096
 #define LISTEN_RETRY_NS (10 * NS_PER_MS)
@@ -62,6 +63,7 @@ int listen_open(const struct config_address *binding, const char *key, int *fds,
         fprintf(stderr, "insid: %s %s: %s\n", key, binding->host, gai_strerror(failed));
         return E_IO;
     }
+    loopback_warn(key, binding->host, found->ai_addr, found->ai_addrlen);
     int error = listen_probe(found, wait_ms);
     for (unsigned i = 0; i < count && error == 0; i++) {
         fds[i] = listen_bind(found, true);

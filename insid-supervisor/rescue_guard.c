@@ -15,6 +15,7 @@
 #include "base/backup/archive/archive.h"
 #include "base/backup/rescue.h"
 #include "base/error.h"
+#include "base/loopback.h"
 #include "insid-supervisor/node.h"
 
 static bool rescue_guard_is_marked(const struct node_paths *paths)
@@ -25,15 +26,6 @@ static bool rescue_guard_is_marked(const struct node_paths *paths)
 
 /* ---- the network ---- */
 
-static bool rescue_guard_is_loopback(const struct addrinfo *address)
-{
-    const struct sockaddr_in *v4 = (const void *)address->ai_addr;
-    const struct sockaddr_in6 *v6 = (const void *)address->ai_addr;
-    if (address->ai_family == AF_INET)
-        return ntohl(v4->sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
-    return address->ai_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr);
-}
-
 static int rescue_guard_check_binding(const struct config_address *binding, const char *key,
                                       const char *source)
 {
@@ -43,7 +35,7 @@ static int rescue_guard_check_binding(const struct config_address *binding, cons
         return 0;
     bool is_local = getaddrinfo(binding->host, NULL, &hints, &found) == 0;
     for (const struct addrinfo *at = found; at; at = at->ai_next)
-        is_local &= rescue_guard_is_loopback(at);
+        is_local &= loopback_is(at->ai_addr);
     if (found)
         freeaddrinfo(found);
     return is_local ? 0

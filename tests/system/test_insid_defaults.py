@@ -86,3 +86,21 @@ def test_new_secrets_are_made_once_also_by_several_at_a_time(tmp_path):
     assert printed == "".join(f"{file}: created\n" for file in files)
     assert [file.stat().st_mode & 0o777 for file in files] == [0o600, 0o600]
     assert files[0].read_text() != files[1].read_text()
+
+
+@pytest.mark.root
+def test_a_name_that_resolves_to_the_loopback_gets_a_warning(make_cluster, tmp_path):
+    cluster, hosts = make_cluster(2), tmp_path / "hosts"
+    hosts.write_text("127.0.0.1 localhost\n127.0.1.1 db0.insi.test\n")
+    for node, host in zip(cluster.nodes, ["db0.insi.test", "localhost"], strict=True):
+        settings = cluster.settings.values["nodes"][node.id]
+        for key in "raftBinding", "httpBinding":
+            settings[key] = settings[key].replace("127.0.0.1", host)
+        mount = 'mount --bind "$0" /etc/hosts; exec "$@"'
+        node.prefix = ["unshare", "--mount", "sh", "-ec", mount, str(hosts)]
+    cluster.rewrite()
+    named, local = (node.start(wait=False) for node in cluster.nodes)
+    for key in "raftBinding", "httpBinding":
+        named.log.wait_for("binding_is_loopback", setting=key, resolved="127.0.1.1")
+    local.log.wait_for("peer_up")
+    assert not local.log.so_far("binding_is_loopback")

@@ -13,6 +13,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "base/loopback.h"
 #include "base/token.h"
 #include "procs/raft/peers/peers_private.h"
 
@@ -521,6 +522,17 @@ static void peer_in_on_listen_timer(void *arg)
     peers_listen(arg);
 }
 
+static void peer_in_warn_of_loopback(const struct peers *peers, const struct peer_sockaddrs *found)
+{
+    char host[PEER_HOST_BYTES], port[PEER_PORT_BYTES];
+    for (unsigned i = 0; i < found->count; i++)
+        if (!loopback_is((const struct sockaddr *)&found->list[i].storage))
+            return;
+    if (found->count > 0 && peer_address_split(peers->binding, host, port) == 0)
+        loopback_warn("raftBinding", host, (const struct sockaddr *)&found->list[0].storage,
+                      found->list[0].len);
+}
+
 void peers_listen(struct peers *peers)
 {
     struct peer_sockaddrs found = {.count = 0};
@@ -535,6 +547,7 @@ void peers_listen(struct peers *peers)
     }
     if (error == 0) {
         LOG_INFO("peers_listening", LOG_STR("address", peers->binding));
+        peer_in_warn_of_loopback(peers, &found);
         peers->is_logged = false;
         return;
     }
