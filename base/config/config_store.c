@@ -62,6 +62,7 @@ int config_parse_duration(struct slice text, uint64_t *out_ms)
                                         {"m min mins minute minutes ", 60000},
                                         {"h hr hrs hour hours ", 3600000},
                                         {"d day days ", 86400000},
+                                        {"w week weeks ", 604800000},
                                         {NULL, 0}};
     const char *at = text.data, *end = at + text.len;
     uint64_t total = 0, before = UINT64_MAX;

@@ -78,9 +78,9 @@ int archive_store_check(struct archive_store *store)
 static int store_note_last(void *arg, const struct archive_head *head,
                            const struct archive_entry *entry)
 {
-    struct archive_end *end = arg;
-    (void)head;
-    end->last_sum = archive_store_sum(entry);
+    struct archive_store *store = arg;
+    store->synced.last_sum = archive_store_sum(entry);
+    store->newest_ms = MAX(store->newest_ms, head->date_ms);
     return 0;
 }
 
@@ -88,7 +88,7 @@ static int store_note_last(void *arg, const struct archive_head *head,
 static int store_read_last(struct archive_store *store, const struct archive_file *file)
 {
     char fault[ARCHIVE_FAULT_BYTES];
-    const int error = archive_read_log(&store->archive, file, store_note_last, &store->synced);
+    const int error = archive_read_log(&store->archive, file, store_note_last, store);
     store->synced.has_last = error == 0;
     if (error == 0)
         return 0;
@@ -126,6 +126,8 @@ static int store_find_end(struct archive_store *store)
     if (error == 0 && backups.count > 0) {
         store->backup = backups.files[backups.count - 1];
         store->backup_bytes = store_file_bytes(store, &store->backup);
+        store->oldest_ms = backups.files[0].date_ms;
+        store->newest_ms = store->backup.date_ms;
     }
     error = error != 0 ? error : archive_list_logs(&store->archive, store->backup.last, &logs);
     if (error != 0)

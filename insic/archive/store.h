@@ -24,8 +24,9 @@ struct archive_store {
     uint64_t unbroken_from;     /* no entry is missing from here to the end */
     struct archive_file backup; /* the newest; zeros: none */
     uint64_t backup_bytes;
-    uint64_t log_bytes;   /* since that backup */
-    uint64_t list_due_ms; /* boot time: when to check for removed log files */
+    uint64_t log_bytes;            /* since that backup */
+    uint64_t oldest_ms, newest_ms; /* the dates of its files, when it was opened; 0: none */
+    uint64_t list_due_ms;          /* boot time: when to check for removed log files */
 
     char log_part[ARCHIVE_PATH_BYTES], backup_part[ARCHIVE_PATH_BYTES];
     int fd; /* of log_part; -1: all entries are synced */

@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -16,6 +17,8 @@
 #include "insic/text/terminal.h"
 
 #define ARCHIVER_KEEP_MS (168ull * 3600 * 1000)
+#define ARCHIVER_DAY_MS (24ull * 3600 * 1000)
+#define ARCHIVER_MONTHS_MAX 36 /* more than anybody would mean by "m" */
 #define ARCHIVER_POLL_S 1
 #define ARCHIVER_SYNC_MS 5000
 #define ARCHIVER_WARN_NS (60 * NS_PER_S)
@@ -134,9 +137,27 @@ static int archiver_run(struct archiver *archiver)
     return archiver->chores.has_failed ? E_IO : 0;
 }
 
+/* "3m" means months in restic and borg. An archiver that has really kept minutes leaves no archive
+ * of more than a day, so such an archive loses nothing. */
+static void archiver_check_minutes(struct archiver *archiver, const char *keep)
+{
+    char *unit;
+    const unsigned long count = strtoul(keep, &unit, 10);
+    unit += strspn(unit, " ");
+    if (count > ARCHIVER_MONTHS_MAX || unit[0] != 'm' || unit[1 + strspn(unit + 1, " ")] != '\0')
+        return;
+    print_error("Warning", "--keep %s means minutes, not months; write %lumin or %lud", keep, count,
+                count * 30);
+    if (archiver->store.newest_ms <= archiver->store.oldest_ms + ARCHIVER_DAY_MS)
+        return;
+    print_error("Warning", "the archive spans more than a day, so nothing is deleted until you "
+                           "correct --keep");
+    archiver->chores.keep_ms = UINT64_MAX;
+}
+
 int command_archive(struct client *client, struct arguments *arguments)
 {
-    const char *folder = arguments->list[0];
+    const char *folder = arguments->list[0], *keep = arguments_flag(arguments, "--keep");
     const bool follows = arguments_flag(arguments, "--follow") != NULL;
     struct archiver archiver = {.pull = {.client = client, .store = &archiver.store},
                                 .chores = {.client = client,
@@ -151,7 +172,7 @@ int command_archive(struct client *client, struct arguments *arguments)
         return E_USAGE;
     }
     if (arguments_flag(arguments, "--verify")) {
-        if (!follows && !arguments_flag(arguments, "--keep"))
+        if (!follows && !keep)
             return archive_verify(folder);
         print_error("Error", "--verify cannot be combined with --follow or --keep");
         return E_USAGE;
@@ -161,6 +182,8 @@ int command_archive(struct client *client, struct arguments *arguments)
     if (error != 0)
         return error;
     error = archive_store_open(&archiver.store, folder);
+    if (error == 0 && keep)
+        archiver_check_minutes(&archiver, keep);
     error = error != 0 ? error : archiver_run(&archiver);
     archive_store_close(&archiver.store);
     return error;

@@ -369,6 +369,22 @@ def test_retention_keeps_an_intact_backup_that_is_old_enough(node, archive, make
     assert (archive.folder / "notes.log").exists()
 
 
+def test_minutes_that_may_mean_months_delete_no_long_past(node, archive):
+    warning = "--keep 3m means minutes, not months; write 3min or 90d"
+    output = archive.catch_up("--keep", "3m")
+    assert warning in output and "nothing is deleted" not in output
+    oldest = age(archive.backups()[0], 4)
+    put(node)
+    assert "nothing is deleted" in archive.catch_up("--keep", "3m")
+    second = age(archive.backups()[-1], 2)
+    put(node)
+    for keep, warns in ("36 m", True), ("2w", False), ("1 week 2 days", False):
+        assert ("Warning" in archive.catch_up("--keep", keep)) == warns
+        assert archive.backups()[:2] == [oldest, second] and len(archive.backups()) == 3
+    assert "Warning" not in archive.catch_up("--keep", "3min")
+    assert archive.backups()[0] == second
+
+
 def test_no_clock_makes_retention_delete_the_newest_point(make_cluster, tmp_path):
     cluster = make_cluster()
     archive, node = Archive(cluster, tmp_path), cluster.nodes[0]

@@ -175,6 +175,8 @@ Test(config, a_byte_order_mark_at_the_beginning_is_passed_over_and_nowhere_else)
 Test(config, durations_and_sizes)
 {
     uint64_t value;
+    cr_assert_eq(config_parse_duration(slice_text("2w1d"), &value), 0);
+    cr_assert_eq(value, 15ull * 86400000);
     cr_assert_eq(config_parse_duration(slice_text("1h30m"), &value), 0);
     cr_assert_eq(value, 5400000);
     cr_assert_eq(config_parse_duration(slice_text("250ms"), &value), 0);
