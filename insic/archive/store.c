@@ -16,7 +16,6 @@
 #include "base/file.h"
 #include "insic/text/print.h"
 
-#define STORE_FILE_BYTES (16u << 20)
 /* A week has many files, so the pause between two listings is a multiple of what one takes. */
 #define STORE_LIST_PAUSE_TIMES 200
 #define STORE_LIST_PAUSE_MAX_MS 300000
@@ -281,7 +280,7 @@ int archive_store_append(struct archive_store *store, const struct archive_head 
         store_end_part(store);
         return E_IO;
     }
-    return store->part_bytes >= STORE_FILE_BYTES ? archive_store_sync(store) : 0;
+    return store->part_bytes >= ARCHIVE_LOG_BYTES ? archive_store_sync(store) : 0;
 }
 
 int archive_store_skip(struct archive_store *store, uint64_t index)

@@ -320,6 +320,57 @@ def test_a_copy_does_not_mix_two_lives_of_a_cluster(cluster, node, archive, tmp_
     rescued(archive)
 
 
+def test_a_backup_of_abandoned_writes_does_not_hide_newer_ones(node, archive, tmp_path):
+    """All disks go back. The off-site copy keeps a backup whose index the cluster has not reached
+    again."""
+    archive.catch_up()
+    node.stop()
+    shutil.copytree(node.data, tmp_path / "old")
+    reverted = Archive(archive.cluster, shutil.copytree(archive.folder, tmp_path / "reverted"))
+    common = set(archive.logs())
+    put(node.start(), "abandoned", 30)
+    age(archive.backups()[0], 2)
+    archive.catch_up()
+    abandoned, first_life = archive.backups()[-1], set(archive.logs()) - common
+    node.stop()
+    wipe(node)
+    shutil.copytree(tmp_path / "old", node.data, dirs_exist_ok=True)
+    last = put(node.start(), "newer")
+    reverted.catch_up()
+    shutil.copytree(reverted.folder, archive.folder, dirs_exist_ok=True)
+
+    def check_refused(*flags):
+        report = rescued(archive, *flags, status=1)
+        assert f"{reverted.logs()[-1].name} contradicts {abandoned}" in report
+
+    check_refused()
+    check_refused("--before", str(numbers(abandoned)[0] + 1))
+    newer = archive.folder / reverted.logs()[-1].relative_to(reverted.folder)
+    stamp_ms = archives.decode(min(first_life).read_bytes()[:-32])[1][-1].stamp_ms
+    original = newer.read_bytes()
+    # A VM that returns with its memory continues at its old cluster time.
+    archives.forge(newer, lambda entry: entry._replace(stamp_ms=stamp_ms), shift_ms=3_600_000)
+    check_refused()
+    newer.write_bytes(original)
+    for path in first_life:  # a partial copy has no files that overlap
+        path.unlink()
+    check_refused()
+    abandoned.unlink()
+    assert reverted.end() >= last
+    assert f"before={reverted.end() + 1} " in rescued(archive)
+
+
+def test_the_archiver_reports_that_it_waits_for_its_first_backup(node, archive):
+    node.worker("events").signal(signal.SIGSTOP)  # so its snapshot does not end
+    archive.start()
+    try:
+        archive.wait_text("Waiting for a backup")
+        assert not archive.backups()
+    finally:
+        archive.kill()
+        node.worker("events").signal(signal.SIGCONT)
+
+
 @pytest.mark.parametrize("days", [-365, 365])
 def test_a_clock_that_was_wrong_for_a_while_costs_no_point(make_cluster, tmp_path, days):
     cluster = make_cluster()
