@@ -82,7 +82,7 @@ static int batch_find_key(const struct map *map, MDB_txn *txn, uint64_t id, stru
     MDB_val stored;
 
     bytes_put_key_u64(bytes, id);
-    int error = batch_fetch(map, txn, MAP_PARTS, (MDB_val){sizeof(bytes), bytes}, &stored);
+    int error = batch_fetch(map, txn, MAP_BATCH_NAMES, (MDB_val){sizeof(bytes), bytes}, &stored);
     if (error != 0)
         return error;
     if (!batch_is_name_len(stored.mv_size - SCOPE_BYTES))

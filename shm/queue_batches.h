@@ -1,12 +1,12 @@
 /* queue_batches.h - the records of batches in volatile.mdb, and functions to read them. A batch
  * counts jobs of any queues, its *parts* (procs/cacheq/batches.h). Numbers as in keys.h.
  *
- *   batches   scope(16) name           -> id(8) open(8) succeeded(8) failed(8) seal_ms(8) ended_ms(8)
- *                                         wake_ms(8) prefix_len(4) state(1) then
- *   parts     id(8)                    -> scope(16) name      leads from a part to its batch
- *             id(8) queue(8) number(8) -> index(8) due_ms(8) name of the queue
- *                                         an open part, by the numbers of its job (base/job_id.h)
- *   failures  id(8) number(8)          -> departure(1) bytes(4) error_len(4) job error value
+ *   batches      scope(16) name           -> id(8) open(8) succeeded(8) failed(8) seal_ms(8)
+ *                                            ended_ms(8) wake_ms(8) prefix_len(4) state(1) then
+ *   batch_names  id(8)                    -> scope(16) name     leads from a part to its batch
+ *   parts        id(8) queue(8) number(8) -> index(8) due_ms(8) name of the queue
+ *                                            an open part, by the numbers of its job (job_id.h)
+ *   failures     id(8) number(8)          -> departure(1) bytes(4) error_len(4) job error value
  *
  * A batch takes its id from those of queues, and shares their databases "owners", "wakes" and
  * "deleted". Readers borrow from the map, and return 0, E_IO or E_CORRUPT, and what else they name.

@@ -155,21 +155,19 @@ static bool record_has_tail(const struct queue_item *item)
 }
 
 /* The bytes of a field in the tail; empty: it is not there. A number borrows from `space`. */
-static struct slice record_field_bytes(const struct queue_item *item,
-                                       const struct record_field *field,
-                                       uint8_t space[sizeof(uint64_t)])
+static inline struct slice record_field_bytes(const struct queue_item *item,
+                                              const struct record_field *field,
+                                              uint8_t space[sizeof(uint64_t)])
 {
     const void *member = (const char *)item + field->place;
-    size_t len = sizeof(uint64_t);
 
     if (field->tag == 0)
         return slice_of(NULL, 0);
     if (field->kind == RECORD_TEXT)
         return *(const struct slice *)member;
-    bytes_put_u64(space, *(const uint64_t *)member);
-    while (len > 0 && space[len - 1] == 0)
-        len--;
-    return slice_of(space, len);
+    const uint64_t number = *(const uint64_t *)member;
+    bytes_put_u64(space, number);
+    return slice_of(space, number != 0 ? sizeof(number) - (size_t)__builtin_clzll(number) / 8 : 0);
 }
 
 static size_t record_tail_len(const struct queue_item *item)

@@ -36,9 +36,9 @@ static int batches_admit_new(struct cacheq *cacheq, const struct apply_context *
 static int batches_new(struct cacheq *cacheq, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
-    struct batch_view batch;
+    struct batch_view *old;
 
-    int error = batch_get(cacheq->map, context->txn, &command->scope, command->batch, &batch);
+    int error = batches_find(cacheq, context->txn, &command->scope, command->batch, &old);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
     if (error == 0 || !slice_begins_with(command->batch, command->prefix)) {
@@ -50,11 +50,11 @@ static int batches_new(struct cacheq *cacheq, const struct apply_context *contex
         error = batches_admit_new(cacheq, context, command, result);
     if (error != 0 || result->error != 0)
         return error;
-    batch = (struct batch_view){.scope = command->scope,
-                                .seal_ms = context->stamp_ms + command->seal_ms,
-                                .prefix_len = command->prefix.len,
-                                .name_len = command->batch.len,
-                                .then_len = command->then.len};
+    struct batch_view batch = {.scope = command->scope,
+                               .seal_ms = context->stamp_ms + command->seal_ms,
+                               .prefix_len = command->prefix.len,
+                               .name_len = command->batch.len,
+                               .then_len = command->then.len};
     memcpy(batch.name, command->batch.data, batch.name_len);
     memcpy(batch.then, command->then.data, batch.then_len);
     error = queues_prepare(cacheq, context, &command->scope, command->then);
@@ -67,34 +67,34 @@ static int batches_advance(struct cacheq *cacheq, const struct apply_context *co
 {
     const enum batch_state state =
         command->operation == COMMAND_BATCH_SEAL ? BATCH_SEALED : BATCH_CANCELLED;
-    struct batch_view batch;
+    struct batch_view *batch;
 
     int error = batches_open(cacheq, context, command, E_NOT_FOUND, &batch, result);
     if (error != 0 || result->error != 0)
         return error;
-    if (state == BATCH_CANCELLED && !batch_is_within(&batch, command->prefix)) {
+    if (state == BATCH_CANCELLED && !batch_is_within(batch, command->prefix)) {
         batches_refuse(result, E_OUTSIDE_PREFIX, BATCH_REFUSAL_PARTS);
         return 0;
     }
-    if (batch.ended_ms != 0 || batch.state >= state)
+    if (batch->ended_ms != 0 || batch->state >= state)
         return 0;
-    batch.state = state;
-    return batches_put(cacheq, context, &batch);
+    batch->state = state;
+    return batches_save(cacheq, context, batch);
 }
 
 static int batches_delete(struct cacheq *cacheq, const struct apply_context *context,
                           struct command *command, struct worker_result *result)
 {
-    struct batch_view batch;
+    struct batch_view *batch;
 
     int error = batches_open(cacheq, context, command, E_NOT_FOUND, &batch, result);
     if (error != 0 || result->error != 0) {
         result->error = result->error == E_NOT_FOUND ? 0 : result->error;
         return error;
     }
-    error = batches_mark_deleted(cacheq, context->txn, &batch);
-    return error != 0 ? error
-                      : sweep_begin(cacheq, context, &command->scope, batch.id, QUEUES_NO_LINE);
+    const uint64_t id = batch->id;
+    error = batches_mark_deleted(cacheq, context->txn, batch);
+    return error != 0 ? error : sweep_begin(cacheq, context, &command->scope, id, QUEUES_NO_LINE);
 }
 
 const struct cacheq_command batches_commands[] = {
@@ -124,7 +124,8 @@ static int batches_first_part(const struct cacheq *cacheq, MDB_txn *txn, uint64_
     return error;
 }
 
-/* Removes the first open part. It leaves the handovers of its queue to that queue's own turn. */
+/* Removes the first open part. It leaves the handovers of its queue to that queue's own turn, so
+ * it uses no other batch. */
 static int batches_cancel_part(struct cacheq *cacheq, const struct apply_context *context,
                                const struct batch_view *batch, uint64_t *bytes)
 {
@@ -154,7 +155,7 @@ static int batches_cancel_part(struct cacheq *cacheq, const struct apply_context
     return error != 0 ? error : queues_put(cacheq, context->txn, &batch->scope, part.queue, &queue);
 }
 
-/* Pushes the final job, whose value is the name of the batch. No limit can refuse that. */
+/* Pushes the final job, whose value is the name of the batch-> No limit can refuse that. */
 static int batches_end(struct cacheq *cacheq, const struct apply_context *context,
                        struct batch_view *batch)
 {
@@ -178,36 +179,27 @@ static int batches_end(struct cacheq *cacheq, const struct apply_context *contex
     return error != 0 ? error : queues_put(cacheq, context->txn, &batch->scope, then.key, &then);
 }
 
-/* Removes parts until the step is over. Each of them stores the batch, which is read again. */
-static int batches_cancel_parts(struct cacheq *cacheq, const struct apply_context *context,
-                                struct batch_view *batch, struct ready_step *step)
-{
-    uint64_t left = batch->open;
-    int error = 0;
-
-    for (; error == 0 && left > 0 && !ready_step_is_over(step); left--, step->parts--)
-        error = batches_cancel_part(cacheq, context, batch, &step->bytes);
-    return error != 0 ? error : batch_get_by_id(cacheq->map, context->txn, batch->id, batch);
-}
-
 int batches_wake(struct cacheq *cacheq, const struct apply_context *context, uint64_t id,
                  struct ready_step *step)
 {
-    struct batch_view batch;
+    struct batch_view *batch;
 
-    int error = batch_get_by_id(cacheq->map, context->txn, id, &batch);
-    if (error == 0 && batch.state == BATCH_CANCELLED)
-        error = batches_cancel_parts(cacheq, context, &batch, step);
+    int error = batches_find_id(cacheq, context->txn, id, &batch);
+    while (error == 0 && batch->state == BATCH_CANCELLED && batch->open > 0 &&
+           !ready_step_is_over(step)) {
+        step->parts--;
+        error = batches_cancel_part(cacheq, context, batch, &step->bytes);
+    }
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
-    if (batch.state == BATCH_FILLING)
-        batch.state = BATCH_ABANDONED;
-    if (batch.open == 0 && !ready_step_is_over(step)) {
+    if (batch->state == BATCH_FILLING)
+        batch->state = BATCH_ABANDONED;
+    if (batch->open == 0 && !ready_step_is_over(step)) {
         step->parts--;
-        error = batches_end(cacheq, context, &batch);
+        error = batches_end(cacheq, context, batch);
     }
     if (error == 0) /* the rest waits until the others have had their turn */
-        error = queue_timers_move_wake(cacheq, context->txn, id, batch.wake_ms, 0, NULL);
-    batch.wake_ms = 0;
-    return error != 0 ? error : batches_put(cacheq, context, &batch);
+        error = queue_timers_move_wake(cacheq, context->txn, id, batch->wake_ms, 0, NULL);
+    batch->wake_ms = 0;
+    return error != 0 ? error : batches_save(cacheq, context, batch);
 }

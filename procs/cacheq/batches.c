@@ -1,9 +1,11 @@
-/* batches.c - the records of the databases "batches", "parts" and "failures". */
+/* batches.c - the records of the databases "batches", "batch_names", "parts" and "failures". */
 #include "procs/cacheq/batches.h"
 
+#include <string.h>
 #include <sys/param.h>
 
 #include "base/bytes.h"
+#include "base/check.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
 #include "shm/map/map_error.h"
@@ -15,7 +17,7 @@ struct admission_write batches_cost(size_t name_len, size_t then_len)
 {
     const uint64_t quota_bytes =
         usage_cost(MAP_BATCHES, SCOPE_BYTES + name_len, BATCH_HEAD_BYTES + then_len) +
-        usage_cost(MAP_PARTS, sizeof(uint64_t), SCOPE_BYTES + name_len);
+        usage_cost(MAP_BATCH_NAMES, sizeof(uint64_t), SCOPE_BYTES + name_len);
 
     return (struct admission_write){QUOTA_QUEUES, quota_bytes,
                                     .bytes = 2 * name_len + then_len + BATCH_BYTES};
@@ -58,17 +60,67 @@ static uint64_t batches_due_ms(const struct batch_view *batch, uint64_t now_ms)
     return batch->wake_ms != 0 ? MIN(batch->wake_ms, now_ms) : now_ms;
 }
 
-int batches_put(struct cacheq *cacheq, const struct apply_context *context,
-                struct batch_view *batch)
+static int batches_put(struct cacheq *cacheq, MDB_txn *txn, const struct batch_view *batch)
 {
     uint8_t key_bytes[KEY_SCOPED_BYTES], bytes[BATCH_RECORD_BYTES];
+    MDB_val key = batches_key(key_bytes, batch), stored = {batch_record(bytes, batch), bytes};
+
+    return map_put(txn, cacheq->batches, &key, &stored, 0);
+}
+
+/* A record keeps its size, so no quota depends on when it is written. */
+int batches_store(struct cacheq *cacheq, MDB_txn *txn)
+{
+    const bool is_changed = cacheq->batch.is_changed;
+
+    cacheq->batch.is_changed = false;
+    return is_changed ? batches_put(cacheq, txn, &cacheq->batch.view) : 0;
+}
+
+int batches_find(struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope, struct slice name,
+                 struct batch_view **out)
+{
+    struct batch_view *last = *out = &cacheq->batch.view;
+
+    if (cacheq->batch.is_loaded && slice_equal(name, batch_name(last)) &&
+        memcmp(scope, &last->scope, sizeof(*scope)) == 0)
+        return 0;
+    int error = batches_store(cacheq, txn);
+    if (error == 0)
+        error = batch_get(cacheq->map, txn, scope, name, last);
+    cacheq->batch.is_loaded = error == 0;
+    return error;
+}
+
+int batches_find_id(struct cacheq *cacheq, MDB_txn *txn, uint64_t id, struct batch_view **out)
+{
+    struct batch_view *last = *out = &cacheq->batch.view;
+
+    if (cacheq->batch.is_loaded && last->id == id)
+        return 0;
+    int error = batches_store(cacheq, txn);
+    if (error == 0)
+        error = batch_get_by_id(cacheq->map, txn, id, last);
+    cacheq->batch.is_loaded = error == 0;
+    return error;
+}
+
+static int batches_plan(struct cacheq *cacheq, const struct apply_context *context,
+                        struct batch_view *batch)
+{
     const uint64_t old_ms = batch->wake_ms;
 
     batch->wake_ms = batches_due_ms(batch, context->stamp_ms);
-    MDB_val key = batches_key(key_bytes, batch), stored = {batch_record(bytes, batch), bytes};
-    int error = queue_timers_move_wake(cacheq, context->txn, batch->id, old_ms, batch->wake_ms,
-                                       &(MDB_val){0, bytes});
-    return error != 0 ? error : map_put(context->txn, cacheq->batches, &key, &stored, 0);
+    return queue_timers_move_wake(cacheq, context->txn, batch->id, old_ms, batch->wake_ms,
+                                  &(MDB_val){0, batch->name});
+}
+
+int batches_save(struct cacheq *cacheq, const struct apply_context *context,
+                 struct batch_view *batch)
+{
+    CHECK(cacheq->batch.is_loaded && batch == &cacheq->batch.view);
+    cacheq->batch.is_changed = true;
+    return batches_plan(cacheq, context, batch);
 }
 
 int batches_create(struct cacheq *cacheq, const struct apply_context *context,
@@ -80,8 +132,10 @@ int batches_create(struct cacheq *cacheq, const struct apply_context *context,
     int error = queues_new_id(cacheq, context, &batch->scope, &batch->id);
     MDB_val key = batches_id_key(id_bytes, batch->id), stored = batches_key(bytes, batch);
     if (error == 0)
-        error = map_put(context->txn, cacheq->parts, &key, &stored, 0);
-    return error != 0 ? error : batches_put(cacheq, context, batch);
+        error = map_put(context->txn, cacheq->batch_names, &key, &stored, 0);
+    if (error == 0)
+        error = batches_plan(cacheq, context, batch);
+    return error != 0 ? error : batches_put(cacheq, context->txn, batch);
 }
 
 int batches_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const struct batch_view *batch)
@@ -89,11 +143,12 @@ int batches_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const struct batch
     uint8_t id_bytes[sizeof(batch->id)], bytes[KEY_SCOPED_BYTES];
     MDB_val id_key = batches_id_key(id_bytes, batch->id), key = batches_key(bytes, batch);
 
+    cacheq->batch.is_loaded = cacheq->batch.is_changed = false;
     int error = cacheq_give_back(cacheq, batches_cost(batch->name_len, batch->then_len).bytes);
     if (error == 0)
         error = queues_abandon(cacheq, txn, batch->id, batch->wake_ms, QUEUES_NO_LINE);
     if (error == 0)
-        error = map_delete(txn, cacheq->parts, &id_key);
+        error = map_delete(txn, cacheq->batch_names, &id_key);
     return error != 0 ? error : map_delete(txn, cacheq->batches, &key);
 }
 
@@ -124,52 +179,59 @@ int batches_check_then(const struct cacheq *cacheq, const struct apply_context *
     return 0;
 }
 
-int batches_open(const struct cacheq *cacheq, const struct apply_context *context,
-                 const struct command *command, int missing, struct batch_view *out,
+int batches_open(struct cacheq *cacheq, const struct apply_context *context,
+                 const struct command *command, int missing, struct batch_view **out,
                  struct worker_result *result)
 {
-    int error = batch_get(cacheq->map, context->txn, &command->scope, command->batch, out);
+    int error = batches_find(cacheq, context->txn, &command->scope, command->batch, out);
 
     if (error == E_NOT_FOUND) {
         result->error = missing;
         return 0;
     }
     return error != 0 ? error
-                      : batches_check_then(cacheq, context, command, batch_then(out), result);
+                      : batches_check_then(cacheq, context, command, batch_then(*out), result);
 }
 
-int batches_open_for_push(const struct cacheq *cacheq, const struct apply_context *context,
-                          const struct command *push, struct batch_view *out,
+int batches_open_for_push(struct cacheq *cacheq, const struct apply_context *context,
+                          const struct command *push, struct batch_view **out,
                           struct worker_result *result)
 {
     int error = batches_open(cacheq, context, push, E_KEY_MISSING, out, result);
     if (error != 0 || result->error != 0)
         return error;
-    if (!slice_begins_with(push->key, slice_of(out->name, out->prefix_len)))
+    const struct batch_view *batch = *out;
+    if (!slice_begins_with(push->key, slice_of(batch->name, batch->prefix_len)))
         batches_refuse(result, E_OUTSIDE_PREFIX, BATCH_REFUSAL_QUEUE);
-    else if (out->state == BATCH_CANCELLED)
+    else if (batch->state == BATCH_CANCELLED)
         batches_refuse(result, E_CONFLICT, BATCH_REFUSAL_CANCELLED);
-    else if (out->ended_ms != 0)
+    else if (batch->ended_ms != 0)
         batches_refuse(result, E_CONFLICT, BATCH_REFUSAL_ENDED);
     return 0;
 }
 
 /* ---- parts ---- */
 
+/* The parts of the newest batch mostly arrive in order. With MDB_APPEND, LMDB fills their pages. */
 int batches_add_part(struct cacheq *cacheq, const struct apply_context *context,
                      struct batch_view *batch, const struct batch_part *part)
 {
     uint8_t bytes[BATCH_PART_KEY_BYTES];
-    MDB_val key = batch_part_key(bytes, batch->id, &part->job);
+    MDB_val key = batch_part_key(bytes, batch->id, &part->job), last;
     MDB_val stored = {BATCH_PART_HEAD_BYTES + part->queue.len, NULL};
 
-    int error = map_put(context->txn, cacheq->parts, &key, &stored, MDB_RESERVE);
+    int error = key_seek(context->txn, cacheq->parts, MDB_LAST, &last, &(MDB_val){0});
+    if (error != 0 && error != E_NOT_FOUND)
+        return error;
+    const bool is_last = error != 0 || mdb_cmp(context->txn, cacheq->parts, &last, &key) < 0;
+    error = map_put(context->txn, cacheq->parts, &key, &stored,
+                    is_last ? MDB_RESERVE | MDB_APPEND : MDB_RESERVE);
     if (error != 0)
         return error;
     batch_part_write(stored.mv_data, part);
     cacheq->used_bytes += batches_record_cost(&stored);
     batch->open++;
-    return batches_put(cacheq, context, batch);
+    return batches_save(cacheq, context, batch);
 }
 
 /* Removes the record of an open part, and sets *freed to its cost. E_NOT_FOUND. */
@@ -221,23 +283,23 @@ int batches_close_part(struct cacheq *cacheq, const struct apply_context *contex
                        const struct queue_item *item, enum departure departure)
 {
     struct admission_write freed = {0};
-    struct batch_view batch;
+    struct batch_view *batch;
 
-    int error = batch_get_by_id(cacheq->map, context->txn, item->batch, &batch);
+    int error = batches_find_id(cacheq, context->txn, item->batch, &batch);
     if (error == 0)
         error = batches_drop_part(cacheq, context->txn, item, &freed);
     if (error != 0)
         return error == E_NOT_FOUND ? 0 : error;
-    if (batch.open == 0)
+    if (batch->open == 0)
         return E_CORRUPT;
-    batch.open--;
+    batch->open--;
     if (departure == DEPARTURE_COMPLETED) {
         admission_credit_write(cacheq, freed); /* so that a part can always be passed on */
-        batch.succeeded++;
+        batch->succeeded++;
     } else {
-        if (batch.failed < LIMIT_BATCH_FAILURES)
-            error = batches_add_failure(cacheq, context->txn, &batch, item, departure);
-        batch.failed++;
+        if (batch->failed < LIMIT_BATCH_FAILURES)
+            error = batches_add_failure(cacheq, context->txn, batch, item, departure);
+        batch->failed++;
     }
-    return error != 0 ? error : batches_put(cacheq, context, &batch);
+    return error != 0 ? error : batches_save(cacheq, context, batch);
 }

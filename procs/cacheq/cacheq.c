@@ -37,7 +37,7 @@ static int cacheq_remove_key(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi databa
                              const struct scope *scope, const MDB_val *key)
 {
     struct slice name = slice_of(key->mv_data, key->mv_size);
-    struct batch_view batch;
+    struct batch_view *batch;
     uint64_t due;
 
     if (database == cacheq->cache)
@@ -45,8 +45,8 @@ static int cacheq_remove_key(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi databa
     if (database == cacheq->queues)
         return queues_mark_deleted(cacheq, txn, key);
     slice_cut(&name, SCOPE_BYTES);
-    int error = batch_get(cacheq->map, txn, scope, name, &batch);
-    return error != 0 ? error : batches_mark_deleted(cacheq, txn, &batch);
+    int error = batches_find(cacheq, txn, scope, name, &batch);
+    return error != 0 ? error : batches_mark_deleted(cacheq, txn, batch);
 }
 
 /* Removes keys of the scope until the step is over. It seeks the first key each time;
@@ -144,6 +144,7 @@ int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->dead_items = cacheq->expired_items = cacheq->evictions = cacheq->dropped_acks = 0;
     cacheq->discarded_items = 0;
     cacheq->applying.index = 0;
+    cacheq->batch.is_loaded = cacheq->batch.is_changed = false;
     int error = map_meta_get(map, txn, cacheq_meta_used, &cacheq->used_bytes);
     for (unsigned i = 0; i < CACHEQ_NUMBERS && error == 0; i++) {
         error = map_meta_get(map, txn, cacheq_numbers[i].name, &cacheq->stored_numbers[i]);
@@ -190,6 +191,7 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->expiry_times = map_database(map, MAP_EXPIRIES);
     cacheq->origins = map_database(map, MAP_ORIGINS);
     cacheq->batches = map_database(map, MAP_BATCHES);
+    cacheq->batch_names = map_database(map, MAP_BATCH_NAMES);
     cacheq->parts = map_database(map, MAP_PARTS);
     cacheq->failures = map_database(map, MAP_FAILURES);
     cacheq->evictable = map_database(map, MAP_EVICTABLE);
@@ -222,7 +224,7 @@ int cacheq_store(void *arg, const struct map *map, MDB_txn *txn)
             error = map_meta_put(map, txn, cacheq_numbers[i].name, number);
         cacheq->stored_numbers[i] = number;
     }
-    return error;
+    return error != 0 ? error : batches_store(cacheq, txn);
 }
 
 void cacheq_free(struct cacheq *cacheq)

@@ -7,7 +7,6 @@
 #define INSI_PROCS_CACHEQ_DEPARTURES_H
 
 #include "procs/cacheq/state.h"
-#include "shm/queue_batches.h"
 
 /* For a job in any state. The caller stores the queue. */
 int departures_report(struct cacheq *cacheq, const struct apply_context *context,

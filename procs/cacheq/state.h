@@ -27,6 +27,7 @@
 #include "procs/worker/apply/usage.h"
 #include "procs/worker/apply/waiting.h"
 #include "shm/eras.h"
+#include "shm/queue_batches.h"
 #include "shm/queue_items.h"
 #include "shm/volatile.h"
 
@@ -93,11 +94,16 @@ struct cacheq_small {    /* see small_scopes.h */
     uint64_t sum;
 };
 
+struct cacheq_batch { /* the batch that was used last (batches.h) */
+    struct batch_view view;
+    bool is_loaded, is_changed;
+};
+
 struct cacheq {
     const struct map *map;
     MDB_dbi cache, deadlines, queues, items, deleted;
     MDB_dbi leased, timers, wakes, acked, taken, jobs, unique, blocked, order_keys, suspects, holds;
-    MDB_dbi expiry_times, origins, batches, parts, failures;
+    MDB_dbi expiry_times, origins, batches, batch_names, parts, failures;
     MDB_dbi evictable, evictable_ranks, acked_order;
     struct deleted_scopes deleted_scopes;
     struct eras eras;
@@ -123,6 +129,7 @@ struct cacheq {
 
     struct cacheq_discarding discarding;
     struct cacheq_applying applying;
+    struct cacheq_batch batch;
     struct cacheq_small small, committed_small;
     struct usage *usage; /* the applier's, once small_scopes.c has needed it */
 

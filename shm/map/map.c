@@ -91,6 +91,7 @@ static const struct {
     [MAP_EXPIRIES] = {"expiries", MAP_IN(MAP_VOLATILE)},
     [MAP_ORIGINS] = {"origins", MAP_IN(MAP_VOLATILE)},
     [MAP_BATCHES] = {"batches", MAP_IN(MAP_VOLATILE)},
+    [MAP_BATCH_NAMES] = {"batch_names", MAP_IN(MAP_VOLATILE)},
     [MAP_PARTS] = {"parts", MAP_IN(MAP_VOLATILE)},
     [MAP_FAILURES] = {"failures", MAP_IN(MAP_VOLATILE)},
     [MAP_EVICTABLE] = {"evictable", MAP_IN(MAP_VOLATILE)},

@@ -46,6 +46,7 @@ enum map_database {
     MAP_EXPIRIES,
     MAP_ORIGINS,
     MAP_BATCHES,
+    MAP_BATCH_NAMES,
     MAP_PARTS,
     MAP_FAILURES,
     MAP_EVICTABLE,

@@ -384,7 +384,7 @@ static double run_backlog(const char *batch, uint64_t count)
 /* Plain jobs and parts alternate, because the speed of a machine varies. */
 static void run_batch(uint64_t parts)
 {
-    const unsigned runs = 3;
+    const unsigned runs = 5;
     double plain = 0, counted = 0;
 
     queue(COMMAND_QUEUE_NEW, "rows");

@@ -41,6 +41,7 @@ static const struct usage_source {
      .is_added = true},
     {MAP_ORIGINS, MAP_VOLATILE, QUOTA_QUEUES, .is_by_queue = true, .is_added = true},
     {MAP_BATCHES, MAP_VOLATILE, QUOTA_QUEUES, .has_index = true, .is_added = true},
+    {MAP_BATCH_NAMES, MAP_VOLATILE, QUOTA_QUEUES, .is_by_queue = true, .is_added = true},
     {MAP_PARTS, MAP_VOLATILE, QUOTA_QUEUES, .is_by_queue = true, .is_added = true},
     {MAP_FAILURES, MAP_VOLATILE, QUOTA_QUEUES, .is_by_queue = true, .is_added = true},
 };

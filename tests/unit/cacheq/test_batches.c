@@ -124,3 +124,20 @@ Test(batches, a_repeated_or_recalled_pop_shows_the_batch)
     detail = last_items();
     cr_assert(popped_next(&detail, &popped) && slice_equal(popped.batch, slice_text("b")));
 }
+
+Test(batches, a_commit_has_the_changes_of_all_batches_and_a_rollback_none)
+{
+    struct command other = batch_command(COMMAND_BATCH_NEW);
+    struct command calls[] = {part_command("v"), batch_command(COMMAND_BATCH_SEAL), other};
+    other.batch = slice_text("other");
+    push_parts(1, "v");
+    cr_assert_eq(apply(&other), 0);
+    push_parts(1, "v");
+    cr_assert_eq(apply_together(calls, 3), E_CONFLICT);
+    cr_assert_eq(pop("q"), 0);
+    caching_commit();
+    push_parts(1, "v");
+    caching_restart();
+    const struct batch_view batch = read_batch();
+    cr_assert(batch.open == 1 && batch.succeeded == 1 && batch.state == BATCH_FILLING);
+}

@@ -238,6 +238,7 @@ static uint64_t run(unsigned seed, unsigned troubles)
     (void)expire();
     expect_nothing_left();
     cr_assert_eq(count(cacheq.batches) + count(cacheq.parts) + count(cacheq.failures), 0);
+    cr_assert_eq(count(cacheq.batch_names), 0);
     cr_assert_eq(count(cacheq.wakes) + count(map_database(applier.map, MAP_OWNERS)), 0);
     cr_assert_eq(cacheq.used_bytes + quota_used(), 0, "seed %u", seed);
     return applier.state_hash;
