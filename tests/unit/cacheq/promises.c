@@ -185,16 +185,28 @@ static void note_push(const struct command *push, struct slice detail)
     job->batch->open++;
 }
 
+static struct model_job *job_of_lease(struct lease_id id)
+{
+    for (unsigned i = 0; i < model.lease_count; i++) {
+        if (is_same_lease(model.leases[i].id, id))
+            return model.leases[i].job;
+    }
+    return NULL;
+}
+
+bool promises_knows_lease(struct lease_id id)
+{
+    return job_of_lease(id) != NULL;
+}
+
 /* The workload acks one lease at a time. The detail has the id if it was lost. */
 static void note_ack(const struct command *ack, struct slice detail)
 {
     const struct lease_id id = lease_id_get(ack->leases.data);
-    for (unsigned i = 0; i < model.lease_count; i++) {
-        struct model_job *job = model.leases[i].job;
-        if (is_same_lease(model.leases[i].id, id) && id.queue == job->id.queue &&
-            detail.len == sizeof(uint64_t) && bytes_get_u64(detail.data) == last_index)
-            close_part(job, 0);
-    }
+    struct model_job *job = job_of_lease(id);
+    if (job != NULL && id.queue == job->id.queue && detail.len == sizeof(uint64_t) &&
+        bytes_get_u64(detail.data) == last_index)
+        close_part(job, 0);
 }
 
 /* Closes the parts of the command's queue that it names, or all of them. */
@@ -420,16 +432,27 @@ void promises_apply(const struct command *calls, unsigned count)
         EXPECT(count == 1 || transaction_next(&details, &detail));
         note_call(&calls[i], detail);
     }
+    note_deferred(calls);
     if (error != 0 && count == 1)
         judge_refusal(calls, error);
-    note_deferred(calls);
     judge_batches(calls);
+}
+
+/* cacheq.wake_ms may be too early, and a restart corrects it. The log must not depend on that. */
+static bool is_wake_due(void)
+{
+    MDB_val key, stored;
+    const bool is_due =
+        key_seek(begin_reading(NULL, NULL), cacheq.wakes, MDB_FIRST, &key, &stored) == 0 &&
+        bytes_get_key_u64(key.mv_data) <= now_ms;
+    end_reading();
+    EXPECT(!is_due || cacheq.wake_ms <= now_ms);
+    return is_due;
 }
 
 void promises_settle(void)
 {
-    while (cacheq.wake_ms <= now_ms || cacheq.deleted_count > 0) {
-        const bool wakes = cacheq.wake_ms <= now_ms;
+    for (bool wakes; (wakes = is_wake_due()) || cacheq.deleted_count > 0;) {
         promises_apply(
             &(struct command){.operation = wakes ? COMMAND_QUEUE_WAKE : COMMAND_QUEUE_SWEEP}, 1);
     }

@@ -120,9 +120,8 @@ static struct command make_call_on_job(enum command_operation operation, bool ne
     (void)queue_scan_items(applier.map, txn, &queue, state, &(struct queue_place){0}, sample_item,
                            &sample, &(bool){false});
     end_reading();
-    /* A client knows only the ids that pops have returned, and those have a hand. */
-    lease_id_put(lease, &(struct lease_id){sample.item.attempts > 0 ? queue.id : 0,
-                                           sample.item.number, sample.item.hand});
+    const struct lease_id id = {queue.id, sample.item.number, sample.item.hand};
+    lease_id_put(lease, promises_knows_lease(id) ? &id : &(struct lease_id){0});
     command.leases = slice_of(lease, sizeof(lease));
     command.jobs = slice_of(job, job_id_put(job, &sample.item.job));
     command.to = slice_text(chance(4) ? "" : some_queue());
@@ -246,7 +245,7 @@ static uint64_t run(unsigned seed, unsigned troubles)
 
 Test(promises, no_window_has_too_many_jobs_and_each_batch_ends_once_with_exact_counts)
 {
-    for (unsigned seed = 1; seed <= rounds(12, 600); seed++)
+    for (unsigned seed = 1; seed <= rounds(30, 1500); seed++)
         (void)run(seed, seed % 3 | (seed % 4 == 0 ? DELETED_TENANT : 0));
     for (enum departure departure = 0; departure <= DEPARTURE_CANCELLED; departure++)
         cr_assert_gt(promises_met.departures[departure], 5, "departure %d", departure);
@@ -258,6 +257,6 @@ Test(promises, no_window_has_too_many_jobs_and_each_batch_ends_once_with_exact_c
 
 Test(promises, a_replica_that_restarts_agrees)
 {
-    for (unsigned seed = 1; seed <= rounds(2, 20); seed++)
+    for (unsigned seed = 1; seed <= rounds(4, 40); seed++)
         cr_assert_eq(run(seed, FULL_QUOTA), run(seed, FULL_QUOTA | RESTARTS), "seed %u", seed);
 }
