@@ -36,11 +36,13 @@ const (
 	level7 = 7 // it has short-lived tokens, and names of consumers
 	level8 = 8 // it has headers of jobs, and limits of tokens
 	level9 = 9 // it has counters of queues
+
+	level10 = 10 // it has rate limits of queues, and batches
 )
 
 var releases = map[int32]string{
 	level3: "0.4.0", level4: "0.5.0", level5: "0.6.0", level6: "0.7.0", level7: "0.8.0",
-	level8: "0.9.0", level9: "0.10.0",
+	level8: "0.9.0", level9: "0.10.0", level10: "1.0.0",
 }
 
 // An Option configures a [Client].

@@ -20,6 +20,8 @@ type Job struct {
 	Priority int
 	OrderKey string
 	Headers  Headers // of its push or its event; nil if it has none
+	// Batch is the batch that the job is a part of, or nil. A final job has none: its value names its batch.
+	Batch *JobBatch
 	// Tx commits together with the ack, so its calls happen exactly once, however often the job runs.
 	// A call that it gets after the ack, or after the handler has returned, is logged as an error.
 	Tx *Tx

@@ -32,6 +32,7 @@ var (
 
 // FanOut pushes a job to queue for each of up to 990 parts, and one with value to final, whose
 // handler calls [Job.FanIn]. It has one place in the results, where [Commit.JobID] finds the final job.
+// A [JobBatch] does more, once all nodes run 1.0.0.
 func (tx *Tx) FanOut(queue *Queue, parts [][]byte, final *Queue, value []byte) *Tx {
 	if len(parts) > maxParts {
 		tx.fail(fmt.Errorf("%w: a fan-out has up to %d parts, not %d", ErrBatchTooLarge, maxParts, len(parts)))

@@ -29,6 +29,8 @@ type queueSettings struct {
 	orderByTopic *bool
 	maxLength    *int
 	expireAfter  *time.Duration
+	rateLimit    *int
+	ratePer      time.Duration
 }
 
 // WithLease sets for how long a consumer gets a job, and so how soon the job of a dead one
@@ -67,6 +69,12 @@ func WithMaxLength(n int) QueueOption { return func(q *Queue) { q.settings.maxLe
 // [WithDead], or deletes it if there is none. 0 removes the limit.
 func WithExpireAfter(d time.Duration) QueueOption {
 	return func(q *Queue) { q.settings.expireAfter = &d }
+}
+
+// WithRateLimit lets all consumers together get at most limit jobs in any period of length per. A
+// limit of 0 removes it.
+func WithRateLimit(limit int, per time.Duration) QueueOption {
+	return func(q *Queue) { q.settings.rateLimit, q.settings.ratePer = &limit, per }
 }
 
 // WithConsumer replaces host and process in the name of [Queue.Work], which [Item.Consumer] shows.
@@ -207,8 +215,8 @@ func (q *Queue) pushFields(value []byte, o PushOptions) fields {
 
 // Pop takes a job, or returns [ErrQueueEmpty] if none comes within wait. Nothing renews its lease:
 // call [Job.Extend], or use [Queue.Work]. If a job comes just as ctx ends, the client gives it back.
-// If the queue is not really empty, [Error.Reason] is "paused", "max_leased", "blocked" or
-// "expiring".
+// If the queue is not really empty, [Error.Reason] is "paused", "rate_limit", "max_leased",
+// "blocked" or "expiring".
 func (q *Queue) Pop(ctx context.Context, wait time.Duration) (*Job, error) {
 	q.client.allowTiny("wait", wait)
 	return obtain(ctx, q.client, wait, func(ctx context.Context, w waiter) (*Job, error) {
@@ -287,6 +295,12 @@ func (q *Queue) CreateWith(ctx context.Context, options CreateOptions) error {
 		}
 		body["no_dead"] = true
 	}
+	if s.rateLimit != nil {
+		if err := q.client.needLevel(ctx, level10, "WithRateLimit"); err != nil {
+			return err
+		}
+		body.with("rate_per", s.ratePer)["rate_limit"] = *s.rateLimit
+	}
 	var stored listedQueue // only for a warning
 	if s.topics != nil {
 		for _, topic := range *s.topics {
@@ -350,6 +364,7 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int, consumer string) (
 		Lease    seconds `json:"lease"`
 		OrderKey string  `json:"order_key"`
 		Headers  Headers `json:"headers"`
+		Batch    string  `json:"batch"`
 	}
 	type popped struct {
 		leased
@@ -394,6 +409,9 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int, consumer string) (
 			Headers: one.Headers, queue: q, attemptID: one.ID, isOfWorker: consumer != "",
 			stopping: q.client.workers.ctx.Done(), sent: sent, left: time.Duration(one.Lease), lease: lease{lost: ErrLeaseLost, ttl: ttl}}
 		job.Tx = &Tx{client: q.client, job: job}
+		if one.Batch != "" {
+			job.Batch = q.client.Batch(one.Batch)
+		}
 		jobs = append(jobs, job)
 	}
 	return jobs, nil

@@ -21,9 +21,10 @@ type QueueLength struct {
 	Paused                 bool
 	Blocked                int           // they wait for an earlier job with their order key
 	OldestBlocked          time.Duration // for which the first of those has been blocked; 0 if that is not known
+	ResumesIn              time.Duration // until the next job may start, while the rate limit or PauseFor holds jobs back
 }
 
-// A QueueInfo is a queue with its settings. One that it does not have is zero.
+// A QueueInfo is a queue with its counters and settings. A setting that it does not have is zero.
 type QueueInfo struct {
 	Name string
 	QueueLength
@@ -34,6 +35,8 @@ type QueueInfo struct {
 	OrderByTopic bool
 	MaxLength    int
 	ExpireAfter  time.Duration
+	RateLimit    int
+	RatePer      time.Duration
 	Discarded    int    // jobs that have expired, and were deleted because the queue had no Dead
 	topics       string // in JSON, so that programs can compare a QueueInfo
 
@@ -64,6 +67,9 @@ type listedQueue struct {
 	MaxLength                        int     `json:"max_length"`
 	ExpireAfter                      seconds `json:"expire_after"`
 	OldestBlocked                    seconds `json:"oldest_blocked"`
+	RateLimit                        int     `json:"rate_limit"`
+	RatePer                          seconds `json:"rate_per"`
+	ResumesIn                        seconds `json:"resumes_in"`
 	Topics                           json.RawMessage
 
 	Pushed, Completed, Failed int64
@@ -75,7 +81,7 @@ type listedQueue struct {
 
 func (q listedQueue) length() QueueLength {
 	return QueueLength{q.Length, q.Leased, q.Delayed, time.Duration(q.Oldest), q.Paused, q.Blocked,
-		time.Duration(q.OldestBlocked)}
+		time.Duration(q.OldestBlocked), time.Duration(q.ResumesIn)}
 }
 
 func (q listedQueue) info() QueueInfo {
@@ -84,8 +90,8 @@ func (q listedQueue) info() QueueInfo {
 		waiting = *q.Waiting
 	}
 	return QueueInfo{q.Key, q.length(), time.Duration(q.Lease), q.MaxAttempts, q.Dead,
-		q.MaxLeased, q.OrderByTopic, q.MaxLength, time.Duration(q.ExpireAfter), q.Discarded,
-		string(q.Topics), q.Waiting != nil, q.Pushed, q.Completed, q.Failed,
+		q.MaxLeased, q.OrderByTopic, q.MaxLength, time.Duration(q.ExpireAfter), q.RateLimit, time.Duration(q.RatePer),
+		q.Discarded, string(q.Topics), q.Waiting != nil, q.Pushed, q.Completed, q.Failed,
 		time.Duration(q.LastCompleted), q.RunSeconds, q.TimedRuns, waiting}
 }
 
@@ -106,7 +112,7 @@ func (q *Queue) listed(ctx context.Context) (listedQueue, error) {
 }
 
 // Length counts the jobs. A queue that does not exist has none. The other calls that show or steer
-// jobs return [ErrQueueNotFound] for it.
+// jobs return [ErrQueueNotFound] for it. [Client.Queues] also has the counters, such as Completed.
 func (q *Queue) Length(ctx context.Context) (QueueLength, error) {
 	var found listedQueue
 	err := q.client.getSmall(ctx, "/queue/length", url.Values{"key": {q.name}}, &found)
@@ -148,6 +154,7 @@ type Item struct {
 	Error    string        // why the last attempt has failed
 	Origin   string        // the queue that a dead letter came from
 	OrderKey string
+	Batch    string  // the name of the batch that it is an open part of
 	Consumer string  // the worker that holds a leased job; see [WithConsumer]
 	Headers  Headers // nil with [ItemsOptions.NoValues]
 }
@@ -157,19 +164,19 @@ func (it Item) Text() string { return string(it.Value) }
 
 type listedItem struct {
 	item
-	Job, Error, From, Consumer string
-	State                      State // only if it was asked for by its id or order key
-	Bytes, Attempts, Priority  int
-	OrderKey                   string `json:"order_key"`
-	Age, Due                   seconds
-	Headers                    Headers
+	Job, Error, From, Consumer, Batch string
+	State                             State // only if it was asked for by its id or order key
+	Bytes, Attempts, Priority         int
+	OrderKey                          string `json:"order_key"`
+	Age, Due                          seconds
+	Headers                           Headers
 }
 
 func (it listedItem) in(state State) (Item, error) {
 	entry, err := it.entry(OfValues)
 	return Item{ID: it.Job, State: state, Value: entry.Value, Size: it.Bytes, Attempts: it.Attempts,
 		Age: time.Duration(it.Age), Due: time.Duration(it.Due), Error: it.Error, Origin: it.From,
-		Priority: it.Priority, OrderKey: it.OrderKey, Consumer: it.Consumer, Headers: it.Headers}, err
+		Priority: it.Priority, OrderKey: it.OrderKey, Batch: it.Batch, Consumer: it.Consumer, Headers: it.Headers}, err
 }
 
 // Items yields the jobs of a state, in the order in which they will come. A job that changes its
@@ -187,13 +194,18 @@ func (q *Queue) Items(ctx context.Context, options ItemsOptions) iter.Seq2[Item,
 	if state != "" {
 		query.Set("state", string(state))
 	}
-	items := pages[listedItem](ctx, q.client, "/queue/items", query, 0)
-	return func(yield func(Item, error) bool) {
-		if err := needs.await(ctx, q.client); err != nil {
-			yield(Item{}, err)
+	items := pagesAt[listedItem](ctx, q.client, needs, "/queue/items", query)
+	return convert(items, func(it listedItem) (Item, error) { return it.in(cmp.Or(it.State, state)) })
+}
+
+// pagesAt is pages for a list that needs a level.
+func pagesAt[T any](ctx context.Context, c *Client, needs requirement, path string, query url.Values) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		if err := needs.await(ctx, c); err != nil {
+			yield(*new(T), err)
 			return
 		}
-		convert(items, func(it listedItem) (Item, error) { return it.in(cmp.Or(it.State, state)) })(yield)
+		pages[T](ctx, c, path, query, 0)(yield)
 	}
 }
 
@@ -261,7 +273,16 @@ func (q *Queue) Purge(ctx context.Context) error {
 // Pause lets the queue hand out no jobs until Resume. Pushes continue, and running jobs finish.
 func (q *Queue) Pause(ctx context.Context) error { return q.setPaused(ctx, true) }
 
-// Resume ends a pause.
+// PauseFor lets the queue hand out no jobs for this long. Of two such pauses, the later end counts.
+func (q *Queue) PauseFor(ctx context.Context, d time.Duration) error {
+	if err := q.client.needLevel(ctx, level10, "PauseFor"); err != nil {
+		return err
+	}
+	body := fields{"key": q.name, "pause_for": q.client.allowTiny("pause", d), "create": false}
+	return q.client.post(ctx, "/queue/new", body, nil)
+}
+
+// Resume ends a pause, also one of PauseFor.
 func (q *Queue) Resume(ctx context.Context) error { return q.setPaused(ctx, false) }
 
 func (q *Queue) setPaused(ctx context.Context, paused bool) error {

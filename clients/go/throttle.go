@@ -2,6 +2,8 @@ package insi
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"time"
 )
 
@@ -11,6 +13,9 @@ import (
 // A grant is a place in the lock key, which nobody renews or releases. One that comes just after ctx
 // has ended is wasted.
 func (c *Client) Throttle(ctx context.Context, key string, limit int, per, wait time.Duration) (bool, error) {
+	if err := checkUnit("per", per); err != nil {
+		return false, err
+	}
 	body := func() fields { return fields{"key": key, "limit": limit, "ttl": per} }
 	take := func(ctx context.Context, w waiter) (bool, error) {
 		_, _, err := await[struct{}](ctx, w, "/lock/acquire", body, ErrConflict)
@@ -23,6 +28,9 @@ func (c *Client) Throttle(ctx context.Context, key string, limit int, per, wait 
 	})
 	if isAny(err, ErrConflict, ErrLockLost) { // the latter: a grant has expired on its way
 		return false, nil
+	}
+	if refusal := (*Error)(nil); errors.As(err, &refusal) {
+		refusal.Message = strings.Replace(refusal.Message, "'ttl'", "'per'", 1)
 	}
 	return err == nil, err
 }

@@ -128,8 +128,12 @@ func (tx *Tx) PushTo(queue *Queue, value []byte, delay time.Duration) *Tx {
 
 // PushWith is PushTo with all options.
 func (tx *Tx) PushWith(queue *Queue, value []byte, options PushOptions) *Tx {
+	return tx.push(queue, queue.pushFields(value, options), options)
+}
+
+func (tx *Tx) push(queue *Queue, body fields, options PushOptions) *Tx {
 	tx.fail(options.check())
-	call := tx.add("/queue/push", queue.pushFields(value, options)).last()
+	call := tx.add("/queue/push", body).last()
 	call.pushed, call.needs, call.followUp = queue, options.needs(), options.FollowUp
 	call.message = &Operation{Type: "push", Name: queue.name, Headers: maps.Clone(headersOf(options.Headers))}
 	return tx

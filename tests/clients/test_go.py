@@ -21,7 +21,7 @@ pytestmark = pytest.mark.timeout(600)  # a test compiles, or runs a whole suite
 # What the snippets of the README take for granted.
 SURROUNDINGS = """package main
 
-import ("context"; "errors"; "fmt"; "io"; "os"; "os/signal"; "syscall"; "time")
+import ("bytes"; "context"; "errors"; "fmt"; "io"; "os"; "os/signal"; "syscall"; "time")
 import ("github.com/netresearch/go-cron"; "insi.internal/insi")
 
 var (

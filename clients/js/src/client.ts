@@ -1,5 +1,6 @@
 import { Admin, createToken, type Token, type TokenOptions } from "./admin.js";
 import { guard } from "./arguments.js";
+import { JobBatch, listBatches, type BatchProgress } from "./batch.js";
 import { Blobs } from "./blobs.js";
 import { CONDITIONS } from "./conditions.js";
 import { Context } from "./context.js";
@@ -97,7 +98,18 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
     return new Queue(this.#context, name, options);
   }
 
-  /** The queues whose names begin with the prefix. */
+  /** Names a batch of jobs, without any I/O. Use a new name for each run. */
+  batch(name: string): JobBatch {
+    if (typeof name !== "string") throw new TypeError("the name of a batch must be a string");
+    return new JobBatch(this.#transport, name);
+  }
+
+  /** The batches whose names begin with the prefix. */
+  batches(prefix = "", options?: CallOptions): AsyncGenerator<BatchProgress, void> {
+    return listBatches(this.#transport, prefix, options);
+  }
+
+  /** The queues whose names begin with the prefix, with their settings and counters. */
   queues(prefix = "", options?: CallOptions): AsyncGenerator<QueueInfo, void> {
     return listQueues(this.#transport, prefix, options);
   }
@@ -258,7 +270,9 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
       "async update(key, change, { signal })",
       "counter(key)",
       "queue(name, { lease, maxAttempts, dead, noDead, maxLeased, maxLength, expireAfter, " +
-        "topics, orderByTopic, results })",
+        "rateLimit, ratePer, topics, orderByTopic, results })",
+      "batch(name)",
+      "batches(prefix, { signal })",
       "queues(prefix, { signal })",
       "async lock(key, { ttl, wait, owner, limit, signal })",
       "locks(prefix, { signal })",

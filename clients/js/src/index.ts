@@ -5,6 +5,7 @@ export * from "./errors.js";
 
 export type { Admin, ApiKey, Cluster, CreateKeyOptions, Limits, Member } from "./admin.js";
 export type { Right, Token, TokenLimits, TokenOptions, Use } from "./admin.js";
+export type { BatchFailure, BatchProgress, JobBatch } from "./batch.js";
 export type { BlobConditions, BlobInfo, Blobs, BlobSource, Download } from "./blobs.js";
 export type { GetOptions, PutOptions } from "./blobs.js";
 export type { Client, PublishOptions } from "./client.js";
@@ -23,6 +24,7 @@ export type { ThrottleOptions } from "./throttle.js";
 export type { TokenFunction } from "./token.js";
 export type { JobHeaders, Tracer } from "./tracer.js";
 export type { Commit, FanOutOptions, FollowUpOptions, JobOptions, Tx } from "./transaction.js";
+export type { BeginOptions, PartOptions } from "./transaction.js";
 export type { CallOptions } from "./transport.js";
 export type { Amount, Entry, Kind, Value } from "./value.js";
 export type { Batch, Change, Mirror, MirrorOptions, WatchOptions } from "./watch.js";

@@ -1,4 +1,5 @@
 import { guard } from "./arguments.js";
+import { JobBatch } from "./batch.js";
 import { describe } from "./describe.js";
 import { Conflict, InsiError, LeaseLost, UpgradePending } from "./errors.js";
 import { Lease } from "./lease.js";
@@ -21,6 +22,7 @@ export interface JobBody {
   lease: number;
   priority?: number;
   order_key?: string;
+  batch?: string;
   headers?: JobHeaders;
 }
 
@@ -89,6 +91,8 @@ export class Job extends Payload {
   readonly orderKey: string | undefined;
   /** Those of its push or its event. */
   readonly headers: JobHeaders;
+  /** The batch that it is a part of. A final job has none: its value names its batch. */
+  readonly batch?: JobBatch | undefined;
   /** A transaction that begins with the ack of this job. What you add happens exactly once. */
   readonly tx: Tx;
   /**
@@ -137,6 +141,7 @@ export class Job extends Payload {
     this.priority = body.priority ?? 0;
     this.orderKey = body.order_key;
     this.headers = body.headers ?? {};
+    this.batch = body.batch === undefined ? undefined : new JobBatch(transport, body.batch);
     this.#consumer = consumer;
     this.attemptId = body.id;
     this.attempt = body.attempt;

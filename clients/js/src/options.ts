@@ -3,10 +3,10 @@
 
 /** The methods that could be meant to have a condition. */
 const WRITES =
-  /^(cache)?(set|create|cas|update|append|add|take|touch|put|push|publish|commit|check|holds)\b/i;
+  /^(cache|batch)?(set|create|cas|update|append|add|take|touch|put|push(many)?|publish|commit|check|holds)\b/i;
 
 /** The methods that would take too much if they ignored a filter. */
-const REMOVALS = /^(cache)?(delete|purge|remove|move|retry|revoke)/i;
+const REMOVALS = /^(cache|batch)?(delete|purge|remove|move|retry|revoke|cancel)/i;
 
 /** The conditions of this library. These and the next two are compared with `folded` names. */
 const CONDITIONS = ["exists", "oldvalue", "index", "lock", "fence", "ifindex", "ifabsent"];

@@ -30,6 +30,10 @@ export interface QueueOptions {
   maxLength?: number | undefined;
   /** A job that has waited for this many seconds moves to `dead`, or is deleted. 0: never. */
   expireAfter?: number | undefined;
+  /** The most jobs that all consumers together get in any `ratePer`. 0 removes the limit. */
+  rateLimit?: number | undefined;
+  /** The seconds of `rateLimit`. */
+  ratePer?: number | undefined;
   /** Makes a consumer group: each event of these topics, or prefixes with `*`, becomes a job. */
   topics?: readonly string[] | undefined;
   /** The jobs of a consumer group get the topic of their event as `orderKey`. */
@@ -54,8 +58,8 @@ export interface PopOptions extends CallOptions {
   /** The seconds to wait while the queue is empty. Default: 0. */
   wait?: number | undefined;
   /**
-   * Throws QueueEmpty if no job comes. Its `reason` may be `paused`, `max_leased`, `blocked` or
-   * `expiring`.
+   * Throws QueueEmpty if no job comes. Its `reason` may be `paused`, `rate_limit`, `max_leased`,
+   * `blocked` or `expiring`.
    */
   required?: boolean | undefined;
 }
@@ -80,6 +84,8 @@ export class Item extends Payload<Value | undefined> {
   readonly orderKey?: string | undefined;
   /** Empty with `values: false`. Only a program's own mock may lack it. */
   readonly headers?: JobHeaders;
+  /** The name of the batch that it is an open part of. */
+  readonly batch?: string | undefined;
   /** The worker that holds a leased job. */
   readonly consumer?: string | undefined;
   /** The seconds since the push. A job of a release before 0.4.0 has none. */
@@ -103,6 +109,7 @@ export class Item extends Payload<Value | undefined> {
     this.priority = body.priority ?? 0;
     this.orderKey = body.order_key;
     this.headers = body.headers ?? {};
+    this.batch = body.batch;
     this.consumer = body.consumer;
     this.age = body.age;
     this.due = body.due;
@@ -123,9 +130,11 @@ export interface QueueLength {
   /** The seconds for which the first ready job has been ready, if that is known. */
   oldest: number | undefined;
   paused: boolean;
+  /** The seconds until the next job may start, while `rateLimit` or `pauseFor` holds jobs back. */
+  resumesIn?: number | undefined;
 }
 
-/** A queue with the settings that it has. */
+/** A queue with its settings and its counters. */
 export interface QueueInfo extends QueueLength, Omit<QueueOptions, "results" | "noDead"> {
   name: string;
   /** Expired jobs that it has deleted for lack of `dead`. Only a program's own mock may lack it. */
@@ -152,6 +161,7 @@ type ItemBody = Pick<Item, "attempts" | "age" | "due" | "error" | "consumer" | "
   from?: string;
   priority?: number;
   order_key?: string;
+  batch?: string;
   /** Only if it was asked for by its id or order key. */
   state?: State;
 };
@@ -162,6 +172,8 @@ interface SettingsBody extends Pick<QueueOptions, "lease" | "dead" | "topics"> {
   expire_after?: number | undefined;
   order_by_topic?: boolean | undefined;
   no_dead?: boolean | undefined;
+  rate_limit?: number | undefined;
+  rate_per?: number | undefined;
 }
 interface QueueBody extends SettingsBody, Pick<QueueLength, "leased" | "delayed" | "oldest"> {
   key: string;
@@ -169,6 +181,7 @@ interface QueueBody extends SettingsBody, Pick<QueueLength, "leased" | "delayed"
   blocked?: number;
   oldest_blocked?: number;
   paused?: boolean;
+  resumes_in?: number;
   discarded?: number;
   pushed?: number;
   completed?: number;
@@ -189,6 +202,16 @@ function checkIds(ids: readonly string[]): readonly string[] {
   return ids as readonly string[];
 }
 
+/** A worker would learn of a mistake only later, and JSON turns Infinity into null. */
+function rateSettings({ rateLimit, ratePer }: QueueOptions): SettingsBody {
+  if (rateLimit === undefined && ratePer === undefined) return {};
+  if (!(Number.isInteger(rateLimit) && Number(rateLimit) >= 0)) {
+    throw new RangeError("rateLimit must be an integer, 0 or more");
+  }
+  if (rateLimit !== 0 || ratePer !== undefined) checkDuration("ratePer", ratePer ?? 0);
+  return { rate_limit: rateLimit, rate_per: ratePer };
+}
+
 function noJobs(error: unknown): Job[] {
   if (error instanceof QueueEmpty) return [];
   throw error;
@@ -197,7 +220,16 @@ function noJobs(error: unknown): Job[] {
 function lengthOf(body: QueueBody): QueueLength {
   const { length: ready, leased, delayed, blocked = 0, oldest, paused = false } = body;
   const oldestBlocked = blocked > 0 ? body.oldest_blocked : 0;
-  return { ready, leased, delayed, blocked, oldestBlocked, oldest, paused };
+  return {
+    ready,
+    leased,
+    delayed,
+    blocked,
+    oldestBlocked,
+    oldest,
+    paused,
+    resumesIn: body.resumes_in,
+  };
 }
 
 function countersOf(body: QueueBody) {
@@ -211,8 +243,9 @@ export async function* listQueues(transport: Transport, prefix: string, options?
     const { key: name, lease, max_attempts: maxAttempts, dead, topics } = body;
     const { max_leased: maxLeased, order_by_topic: orderByTopic } = body;
     const limits = { maxLeased, maxLength: body.max_length, expireAfter: body.expire_after };
+    const rate = { rateLimit: body.rate_limit, ratePer: body.rate_per };
     const counts = { ...lengthOf(body), ...countersOf(body) };
-    yield { name, ...counts, lease, maxAttempts, dead, ...limits, topics, orderByTopic };
+    yield { name, ...counts, lease, maxAttempts, dead, ...limits, ...rate, topics, orderByTopic };
   }
 }
 
@@ -247,6 +280,7 @@ export class Queue {
       expire_after: options.expireAfter,
       topics: topics?.slice(),
       order_by_topic: orderByTopic,
+      ...rateSettings(options),
     };
     this.#isPrepared = Object.values(this.#settings).every((value) => value === undefined);
     const report = (error: unknown, job: Job) => context.report(error, sourceOf(job));
@@ -344,7 +378,10 @@ export class Queue {
     }
   }
 
-  /** Counts the jobs. A queue that does not exist has none. */
+  /**
+   * Counts the jobs. A queue that does not exist has none. `db.queues()` also has the counters, such
+   * as `completed` and `failed`.
+   */
   async length(options?: CallOptions): Promise<QueueLength> {
     const { transport } = this.#context;
     try {
@@ -408,6 +445,21 @@ export class Queue {
     return this.#setPaused(true, options);
   }
 
+  /** Hands out no jobs for this many seconds. Of two such pauses, the later end counts. */
+  async pauseFor(seconds: number, options?: CallOptions): Promise<void> {
+    if (!(Number.isFinite(seconds) && seconds >= 0)) {
+      throw new RangeError("pauseFor needs a number of seconds, 0 or more");
+    }
+    const { transport } = this.#context;
+    await transport.needLevel(10, "pauseFor", options);
+    await transport.write(
+      "/queue/new",
+      { key: this.name, pause_for: seconds, create: false },
+      options,
+    );
+  }
+
+  /** Ends a pause, also one of `pauseFor`. */
   resume(options?: CallOptions): Promise<void> {
     return this.#setPaused(false, options);
   }
@@ -446,6 +498,9 @@ export class Queue {
       await transport.needLevel(7, "a queue with maxLength or expireAfter", options);
     }
     if (this.#settings.no_dead) await transport.needLevel(8, "a queue with noDead", options);
+    if (this.#settings.rate_limit !== undefined) {
+      await transport.needLevel(10, "a queue with rateLimit", options);
+    }
     let stored: QueueBody | undefined;
     if (topics) {
       for (const topic of topics) checkPattern(topic);
@@ -570,6 +625,7 @@ export class Queue {
       "async remove(ids, { signal })",
       "async purge({ signal })",
       "async pause({ signal })",
+      "async pauseFor(seconds, { signal })",
       "async resume({ signal })",
       "async delete({ signal })",
       "async work(handler, { concurrency, jobTimeout, retryDelay, onError, consumer, signal })",

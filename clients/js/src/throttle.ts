@@ -1,7 +1,7 @@
 // A sliding rate limit: places in a semaphore, which nobody renews or releases.
 
 import type { Context } from "./context.js";
-import { Conflict, LockLost } from "./errors.js";
+import { BadRequest, Conflict, LockLost } from "./errors.js";
 import { waitInLine } from "./line.js";
 import { checkDuration, now } from "./time.js";
 import type { CallOptions } from "./transport.js";
@@ -33,6 +33,7 @@ export async function throttle(
     } catch (error) {
       signal?.throwIfAborted();
       if (error instanceof Conflict) return false;
+      if (error instanceof BadRequest) error.message = error.message.replace("'ttl'", "'per'");
       if (!(error instanceof LockLost)) throw error;
       // The grant has expired on its way.
       if ((left = end - now()) <= 0) return false;

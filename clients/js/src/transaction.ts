@@ -1,4 +1,5 @@
 import { guard } from "./arguments.js";
+import type { JobBatch } from "./batch.js";
 import { CACHE_CONDITIONS, conditional, CONDITIONS, hasConditions } from "./conditions.js";
 import type { CacheConditions, Conditions } from "./conditions.js";
 import {
@@ -17,9 +18,10 @@ import type { EvictOptions } from "./keys.js";
 import type { Lock } from "./lock.js";
 import { markerOf, PART_HEADER, plan } from "./parts.js";
 import type { Queue } from "./queue.js";
+import { checkDuration } from "./time.js";
 import type { JobHeaders, Operation, Span } from "./tracer.js";
 import type { CallOptions, Feature, Transport } from "./transport.js";
-import { digits, encode, entryOf, eventFields, kindName } from "./value.js";
+import { bytesOf, digits, encode, entryOf, eventFields, isBytes, kindName } from "./value.js";
 import type { Amount, Entry, EntryBody, Value } from "./value.js";
 
 export interface Commit {
@@ -27,7 +29,7 @@ export interface Commit {
   index: number;
   /**
    * One result for each call: an Entry or undefined for `get`, the number for `add`, `take` and
-   * `counterGet`, the job's id for `push` and `fanOut`, and the server's JSON for all others.
+   * `counterGet`, the job's id for `push`, `batchPush` and `fanOut`, and otherwise the server's JSON.
    */
   results: unknown[];
 }
@@ -55,6 +57,20 @@ export interface JobOptions extends MessageOptions {
   /** The jobs of a queue with this key run one at a time, in the order of their pushes. */
   orderKey?: string | undefined;
 }
+
+export type PartOptions = Omit<JobOptions, "unique">;
+
+export interface BeginOptions extends FollowUpOptions {
+  /** The queue of the final job. */
+  finalQueue: Queue | string;
+  /** Without a seal within this many seconds, the batch is abandoned. Default: an hour. */
+  sealAfter?: number | undefined;
+}
+
+/** For signatures. A part cannot be `unique`, which must be an error and not a warning. */
+export const PART_OPTIONS = "delay, priority, unique, orderKey, followUp, headers";
+export const BEGIN_OPTIONS = "finalQueue, sealAfter, followUp";
+export const BATCHES: Feature = [10, "a batch"];
 
 export interface FanOutOptions {
   /** The queue of the final job, whose handler calls `job.fanIn()`. */
@@ -85,6 +101,19 @@ interface Step extends FollowUpOptions {
 const sum = (body: { text: string } | null) => BigInt(body?.text ?? 0);
 
 const nameOf = (queue: Queue | string) => (typeof queue === "string" ? queue : queue.name);
+
+/** Refuses what is missing, such as `job.batch` of a job that is not a part. */
+function checkName(argument: string, named: Queue | JobBatch | string | undefined): string {
+  const name: unknown = typeof named === "string" ? named : named?.name;
+  if (typeof name === "string") return name;
+  throw new TypeError(`${argument} must be a name, or what db.queue or db.batch returns for it`);
+}
+
+/** A single value would count as its elements. */
+export function checkSeveral<Values>(values: Values): Values {
+  if (typeof values === "object" && values !== null && !isBytes(values)) return values;
+  throw new TypeError("values must be an iterable of values, not a single one");
+}
 
 /** The fields of `/atomic/add` that take an amount, or fail. */
 export function takeFields(key: string, amount: Amount): object {
@@ -151,6 +180,23 @@ export class Tx {
   /** The number of calls so far. */
   get size(): number {
     return this.#steps.length;
+  }
+
+  /**
+   * The size of the calls as JSON.
+   * @internal
+   */
+  get bytes(): number {
+    return bytesOf(JSON.stringify(this.#steps.map(({ body }) => body))).length;
+  }
+
+  /**
+   * Adds the calls of other transactions.
+   * @internal
+   */
+  include(others: Tx[]): this {
+    for (const other of others) this.#steps.push(...other.#steps);
+    return this;
   }
 
   /**
@@ -236,16 +282,57 @@ export class Tx {
 
   /** Pushes a job. Creates a queue that is missing. */
   push(queue: Queue | string, value: Value, options?: JobOptions): this {
-    const key = nameOf(queue);
-    const { fields, newFeature } = pushFields(key, value, options);
-    const result = (body: { job?: string }) => body.job;
-    const followUp = options?.followUp;
-    const operation: Operation = { type: "push", name: key, headers: fields.headers };
-    const more = { queue, result, newFeature, followUp, operation };
-    return this.#add("push", key, "/queue/push", fields, more);
+    return this.#push(queue, value, options);
   }
 
-  /** Pushes a part for each of up to 990 values, and a final job, whose id is the result. */
+  /** Creates a batch, or refuses the transaction with Conflict if it exists. */
+  batchBegin(batch: JobBatch | string, options: BeginOptions): this {
+    const { finalQueue: queue, sealAfter, followUp } = { ...options };
+    if (sealAfter !== undefined) checkDuration("sealAfter", sealAfter);
+    const key = checkName("batch", batch);
+    const fields = { key, then: checkName("finalQueue", queue), seal_after: sealAfter };
+    const more = { queue, followUp, newFeature: BATCHES };
+    return this.#add("batchBegin", key, "/queue/batch/new", fields, more);
+  }
+
+  /** Adds a part, as `batch.push` does. Its id is the result. */
+  batchPush(
+    batch: JobBatch | string,
+    queue: Queue | string,
+    value: Value,
+    options?: PartOptions,
+  ): this {
+    checkName("queue", queue);
+    return this.#push(queue, value, options, checkName("batch", batch));
+  }
+
+  /** Adds a call of `batchPush` for each value. A transaction has up to 1000 calls. */
+  batchPushMany(
+    batch: JobBatch | string,
+    queue: Queue | string,
+    values: Iterable<Value>,
+    options?: PartOptions,
+  ): this {
+    for (const value of checkSeveral(values)) this.batchPush(batch, queue, value, options);
+    return this;
+  }
+
+  batchSeal(batch: JobBatch | string): this {
+    return this.#steerBatch("batchSeal", "/queue/batch/seal", batch);
+  }
+
+  batchCancel(batch: JobBatch | string): this {
+    return this.#steerBatch("batchCancel", "/queue/batch/cancel", batch);
+  }
+
+  batchDelete(batch: JobBatch | string): this {
+    return this.#steerBatch("batchDelete", "/queue/batch/delete", batch);
+  }
+
+  /**
+   * Pushes a part for each of up to 990 values, and a final job, whose id is the result. A JobBatch
+   * does more, once all nodes run 1.0.0.
+   */
   fanOut(queue: Queue | string, values: Iterable<Value>, options: FanOutOptions): this {
     const { finalQueue, value = "" } = { ...options };
     if (!finalQueue) throw new TypeError("fanOut needs the option finalQueue");
@@ -559,6 +646,32 @@ export class Tx {
     );
   }
 
+  #push(
+    queue: Queue | string,
+    value: Value,
+    options: JobOptions | undefined,
+    batch?: string,
+  ): this {
+    const key = nameOf(queue);
+    const { fields, newFeature } = pushFields(key, value, options);
+    const result = (body: { job?: string }) => body.job;
+    const followUp = options?.followUp;
+    const operation: Operation = { type: "push", name: key, headers: fields.headers };
+    const more = {
+      queue,
+      result,
+      newFeature: batch === undefined ? newFeature : BATCHES,
+      followUp,
+      operation,
+    };
+    return this.#add("push", key, "/queue/push", { ...fields, batch }, more);
+  }
+
+  #steerBatch(method: string, call: string, batch: JobBatch | string): this {
+    const key = checkName("batch", batch);
+    return this.#add(method, key, call, { key }, { newFeature: BATCHES });
+  }
+
   #checkOpen(): void {
     if (this.#isSealed) throw new TypeError("this transaction is over; begin a new one");
   }
@@ -576,6 +689,12 @@ export class Tx {
       "take(key, amount)",
       "counterGet(key)",
       "push(queue, value, { delay, priority, unique, orderKey, followUp, headers })",
+      `batchBegin(batch, { ${BEGIN_OPTIONS} })`,
+      `batchPush(batch, queue, value, { ${PART_OPTIONS} })`,
+      `batchPushMany(batch, queue, values, { ${PART_OPTIONS} })`,
+      "batchSeal(batch)",
+      "batchCancel(batch)",
+      "batchDelete(batch)",
       "fanOut(queue, values, { finalQueue, value })",
       "now(queue, ids)",
       "retry(queue, ids)",

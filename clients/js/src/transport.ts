@@ -81,6 +81,7 @@ const RELEASES = {
   7: "0.8.0",
   8: "0.9.0",
   9: "0.10.0",
+  10: "1.0.0",
 };
 
 /** What a call has that needs a level, and that level. */

@@ -318,3 +318,25 @@ test.for([true, false])("a stream with job.lost is open at the loss: %s", async 
   if (isOpen) expect((await queue.item(id))?.error).toContain("loss of its lease");
   else expect(await queue.item(id)).toBeUndefined();
 });
+
+test("a mistake with a batch or a rate names its argument", async () => {
+  const db = client();
+  const [batch, none] = [db.batch("mistakes"), undefined as never];
+  await batch.begin({ finalQueue: "mistakes.final" });
+  const mistakes: [string, () => unknown][] = [
+    ["name", () => db.batch(none)],
+    ["finalQueue", () => db.batch("other").begin(none)],
+    ["sealAfter", () => db.batch("other").begin({ finalQueue: "q", sealAfter: Infinity })],
+    ["queue", () => batch.push(none, "x")],
+    ["values", () => batch.pushMany("mistakes", "abc")],
+    ["values", () => batch.pushMany("mistakes", none)],
+    ["rateLimit", () => db.queue("mistakes", { ratePer: 60 })],
+    ["rateLimit", () => db.queue("mistakes", { rateLimit: Infinity, ratePer: 60 })],
+    ["ratePer", () => db.queue("mistakes", { rateLimit: 10, ratePer: Infinity })],
+    ["pauseFor", () => db.queue("mistakes").pauseFor(none)],
+  ];
+  for (const [argument, mistake] of mistakes) {
+    await expect(Promise.resolve().then(mistake)).rejects.toThrow(argument);
+  }
+  expect((await batch.progress())?.open).toBe(0);
+});

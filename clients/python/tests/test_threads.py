@@ -494,3 +494,35 @@ def test_a_flag_that_is_set_as_its_first_wait_begins_ends_that_wait(monkeypatch,
 
     monkeypatch.setattr("insi._net.threads.threading", types.SimpleNamespace(Event=overtaken_event))
     assert run(flag.wait(0))
+
+
+def test_a_mistake_with_a_batch_or_a_rate_names_its_argument(db):
+    batch = db.batch("run")
+    batch.begin(then="final")
+    for argument, mistake in [
+        ("name", lambda: db.batch(None)),
+        ("then", lambda: db.batch("other").begin(then=None)),
+        ("queue", lambda: batch.push(None, "x")),
+        ("values", lambda: batch.push_many("jobs", "abc")),
+        ("values", lambda: batch.push_many("jobs", None)),
+        ("values", lambda: db.tx().batch_push_many(batch, "jobs", b"abc")),
+        ("rate_limit", lambda: db.queue("jobs", rate_per=60)),
+        ("rate_limit", lambda: db.queue("jobs", rate_limit="10/m", rate_per=60)),
+        ("rate_per", lambda: db.queue("jobs", rate_limit=10, rate_per="1m")),
+        ("pause_for", lambda: db.queue("jobs").pause_for(None)),
+    ]:
+        with pytest.raises((TypeError, ValueError), match=argument):
+            mistake()
+    assert batch.progress().open == 0 and [queue.name for queue in db.queues()] == ["final"]
+
+
+def test_push_many_reads_as_it_sends_and_reports_how_far_it_came(db):
+    def rows():
+        yield from map(str, range(501))
+        assert batch.progress().open == 500
+        raise OSError
+
+    batch = db.batch("run")
+    batch.begin(then="final")
+    with pytest.raises(OSError, match="after the first 500 values"):
+        batch.push_many("jobs", rows())

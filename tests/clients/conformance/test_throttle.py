@@ -48,3 +48,14 @@ def test_a_rate_beyond_the_limits_is_refused(db, api):
     for limit, per in (0, 1), (1001, 1), (1, 0), (1, 86401):
         db.fails("throttle", key="rate", limit=limit, per=per, wait=0)
     assert not reading.holders(api, "rate")
+
+
+def test_the_error_for_a_wrong_period_names_it(db):
+    for per in 0, -1, 86401:
+        message = db.fails("throttle", key="rate", limit=1, per=per, wait=0).message
+        assert "per" in message and "ttl" not in message
+
+
+@pytest.mark.parametrize("name", sorted({"python", "asyncio"} & {*NAMES}))
+def test_a_wait_of_none_has_no_end(db):
+    assert all(db("throttle", key="rate", limit=1, per=0.2, wait=None) for _ in range(2))

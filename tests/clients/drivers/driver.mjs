@@ -1,5 +1,6 @@
 // The driver of the TypeScript library. ../README.md describes the protocol.
 import { createReadStream, createWriteStream, readFileSync } from "node:fs";
+import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 
 import { BadRequest, Conflict, connect, NotFound, Unavailable } from "insi";
@@ -34,6 +35,7 @@ const itemOut = (item) => item && { ...recordOut(item), value: item.value && val
 const snakeCase = (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 const recordOut = (record) =>
   record && Object.fromEntries(Object.entries(record).map(([k, v]) => [snakeCase(k), v]));
+const progressOut = (batch) => batch && { ...batch, finalQueue: undefined, then: batch.finalQueue };
 
 const pick = (args, ...names) => Object.fromEntries(names.map((name) => [name, args[name]]));
 const followUp = (a) => ({ followUp: a.follow_up });
@@ -45,6 +47,7 @@ const pushOptions = (a) => ({
   orderKey: a.order_key,
   ...followUp(a),
 });
+const beginOptions = (a) => ({ finalQueue: objects.get(a.then), sealAfter: a.seal_after });
 const writeOptions = (a) => ({
   ...pick(a, "ttl", "evict", "exists", "index"),
   oldValue: a.old_value === undefined ? undefined : valueIn(a.old_value),
@@ -133,6 +136,19 @@ const TX_CALLS = {
       finalQueue: objects.get(a.then),
       value: a.value,
     }),
+  batch_begin: (tx, a) => tx.batchBegin(objects.get(a.batch), beginOptions(a)),
+  batch_push: (tx, a) =>
+    tx.batchPush(objects.get(a.batch), objects.get(a.queue), valueIn(a.value), pushOptions(a)),
+  batch_push_many: (tx, a) =>
+    tx.batchPushMany(
+      objects.get(a.batch),
+      objects.get(a.queue),
+      a.parts.map(valueIn),
+      pushOptions(a),
+    ),
+  batch_seal: (tx, a) => tx.batchSeal(objects.get(a.batch)),
+  batch_cancel: (tx, a) => tx.batchCancel(objects.get(a.batch)),
+  batch_delete: (tx, a) => tx.batchDelete(objects.get(a.batch)),
   ack: (tx, a) => tx.ack(objects.get(a.job)),
   call: (tx, a) => tx.call(a.path, a.body),
 };
@@ -196,9 +212,14 @@ const OPERATIONS = {
   "counter.delete": (db, a) => db.counter(a.key).delete(),
   async tx(db, { calls }) {
     const { index, results } = await addCalls(db.tx(), calls).commit();
-    const of = (...ops) => results.filter((_, at) => ops.includes(calls[at].op));
+    const of = (...ops) => results.filter((_, at) => ops.includes(calls[at]?.op));
     const numbers = of("counter_get").map(String);
-    return { index, reads: of("get").map(entryOut), ids: of("push", "fan_out"), numbers };
+    return {
+      index,
+      reads: of("get").map(entryOut),
+      ids: of("push", "batch_push", "fan_out"),
+      numbers,
+    };
   },
 
   queue: (db, a, id) =>
@@ -212,6 +233,8 @@ const OPERATIONS = {
         maxLength: a.max_length,
         expireAfter: a.expire_after,
         orderByTopic: a.order_by_topic,
+        rateLimit: a.rate_limit,
+        ratePer: a.rate_per,
       }),
     ),
   "queue.create": (queue, a) => queue.create(followUp(a)),
@@ -236,6 +259,7 @@ const OPERATIONS = {
   "queue.remove": (queue, a) => queue.remove(a.ids),
   "queue.purge": (queue) => queue.purge(),
   "queue.pause": (queue) => queue.pause(),
+  "queue.pause_for": (queue, a) => queue.pauseFor(a.duration),
   "queue.resume": (queue) => queue.resume(),
   queues: (db, a) => collect(db.queues(a.prefix), recordOut),
   "queue.delete": (queue) => queue.delete(),
@@ -253,6 +277,18 @@ const OPERATIONS = {
         signal: signalOf(id),
       },
     ),
+  batch: (db, a, id) => keep(id, db.batch(a.name)),
+  batches: (db, a) => collect(db.batches(a.prefix), progressOut),
+  "batch.begin": (batch, a) => batch.begin(beginOptions(a)),
+  "batch.push": (batch, a) => batch.push(objects.get(a.queue), valueIn(a.value), pushOptions(a)),
+  "batch.push_many": (batch, a) =>
+    batch.pushMany(objects.get(a.queue), Readable.from(a.parts.map(valueIn)), pushOptions(a)),
+  "batch.seal": (batch) => batch.seal(),
+  "batch.cancel": (batch) => batch.cancel(),
+  "batch.delete": (batch) => batch.delete(),
+  "batch.progress": async (batch) => progressOut(await batch.progress()),
+  "batch.failures": (batch) => collect(batch.failures(), itemOut),
+  "job.batch": ({ batch }, _, id) => keep(id, batch, batch && { name: batch.name }),
   "job.id": (job) => job.id,
   "job.headers": (job) => job.headers,
   async "job.ack"(job, a) {

@@ -89,6 +89,11 @@ async def each(items):
             yield item
 
 
+async def as_stream(items):
+    for item in items:
+        yield item
+
+
 # ---- the protocol
 
 
@@ -168,7 +173,7 @@ def prepare(arguments):
         arguments["amount"] = int(arguments["amount"])
     if "base64" in arguments:
         arguments["data"] = base64.b64decode(arguments.pop("base64"))
-    for name in arguments.keys() & {"queue", "then", "job", "lock", "entry"}:
+    for name in arguments.keys() & {"queue", "then", "job", "lock", "entry", "batch"}:
         arguments[name] = objects[arguments[name]]
     return arguments
 
@@ -179,8 +184,8 @@ def add_calls(tx, calls):
         op = arguments.pop("op")
         if op == "holds_job":
             tx.holds(arguments["job"])
-        elif op == "fan_out":
-            tx.fan_out(values=arguments.pop("parts"), **arguments)
+        elif op in ("fan_out", "batch_push_many"):
+            getattr(tx, op)(values=arguments.pop("parts"), **arguments)
         elif op != "check":
             getattr(tx, op)(**arguments)
         elif arguments["entry"]:
@@ -190,10 +195,16 @@ def add_calls(tx, calls):
     return tx
 
 
+def places_of(call):
+    return [call] * len(call["parts"]) if call["op"] == "batch_push_many" else [call]
+
+
+PUSHES = ("push", "batch_push", "fan_out")
 BLOB = ("index", "size", "content_type", "content_disposition", "cache_control")
 COUNTERS = ("pushed", "completed", "failed", "waiting")
 RUNS = ("last_completed", "run_seconds", "timed_runs")
 LENGTH = ("ready", "leased", "delayed", "blocked", "oldest", "oldest_blocked", "paused")
+RATE = ("rate_limit", "rate_per", "resumes_in")
 SETTINGS = ("lease", "max_attempts", "dead", "topics", "max_leased", "order_by_topic")
 BOUNDS = ("max_length", "expire_after")
 ITEM = ("id", "state", "value", "size", "attempts", "age", "due", "error", "origin")
@@ -204,9 +215,12 @@ SHOWN = {
     "RateLimit": ("allowed", "remaining", "retry_after"),
     "BlobInfo": ("key", *BLOB),
     "Download": BLOB,
-    "QueueLength": LENGTH,
-    "QueueInfo": ("name", *SETTINGS, *BOUNDS, *LENGTH, "discarded", *COUNTERS, *RUNS),
-    "Item": (*ITEM, "priority", "order_key", "consumer", "headers"),
+    "QueueLength": (*LENGTH, "resumes_in"),
+    "QueueInfo": ("name", *SETTINGS, *BOUNDS, *RATE, *LENGTH, "discarded", *COUNTERS, *RUNS),
+    "Item": (*ITEM, "priority", "order_key", "consumer", "headers", "batch"),
+    "JobBatch": ("name",),
+    "BatchProgress": ("name", "then", "state", "ended", "open", "succeeded", "failed"),
+    "BatchFailure": ("id", "value", "size", "error"),
     "LockInfo": ("key", "holders", "waiting"),
     "Holder": ("owner", "fence", "ttl"),
     "ApiKey": ("id", "key"),
@@ -275,11 +289,12 @@ async def perform(request, on, op, arguments):
             return await done(on.update(arguments["key"], change))
         case "tx":
             commit = await done(add_calls(on.tx(), arguments["calls"]).commit())
-            pairs = list(zip(arguments["calls"], commit.results, strict=True))
+            calls = [one for call in arguments["calls"] for one in places_of(call)]
+            pairs = list(zip(calls, commit.results, strict=True))
             return {
                 "index": commit.index,
                 "reads": [show(result) for call, result in pairs if call["op"] == "get"],
-                "ids": [result for call, result in pairs if call["op"] in ("push", "fan_out")],
+                "ids": [result for call, result in pairs if call["op"] in PUSHES],
                 "numbers": [str(result) for call, result in pairs if call["op"] == "counter_get"],
             }
         case "subscribe" | "watch":
@@ -341,6 +356,12 @@ async def perform(request, on, op, arguments):
             return {"connected": on.connected, "changes": len(mirror_changes[id(on)])}
         case "job.headers":
             return on.headers
+        case "job.batch":
+            return on.batch
+        case "batch.push_many":
+            parts = iter(arguments.pop("parts"))
+            values = as_stream(parts) if IS_ASYNC else parts
+            return await done(on.push_many(values=values, **arguments))
         case "job.id":
             return on.id
         case "lock.lost":
@@ -371,7 +392,7 @@ async def perform(request, on, op, arguments):
                 on = getattr(on, group)
             async with own_deadline(arguments.pop("deadline", None)):
                 result = await done(getattr(on, name)(**arguments))
-            if name in ("list", "items", "queues", "locks"):
+            if name in ("list", "items", "queues", "locks", "batches", "failures"):
                 return [item async for item in each(result)]
             return str(result) if group == "counter" or op == "cache.add" else result
 

@@ -366,10 +366,10 @@ def test_a_task_keeps_its_place_and_cannot_expire_before_its_eta(db, make_app, i
     assert [reminder.id in job.text for job in queue.items()] == [True]
 
 
-@pytest.mark.parametrize("setting", ["expire_after", "max_leased"])
+@pytest.mark.parametrize("setting", ["expire_after", "max_leased", "rate_limit"])
 def test_an_early_task_holds_up_no_other_and_keeps_its_place(db, make_app, setting):
     make_app()
-    queue = db.queue("celery", **{setting: 600})
+    queue = db.queue("celery", **{setting: 600}, rate_per=1 if setting == "rate_limit" else None)
     queue.create()
     early, plain = add.apply_async((1, 2), countdown=700), add.delay(3, 4)
     assert [plain.id in job.text for job in queue.items()] == [True]
@@ -414,7 +414,7 @@ def test_the_bounds_of_kombu_delete_nothing_and_name_those_of_insi(db, bound, fl
             queue.get()
 
 
-@pytest.mark.parametrize("setting", [{"max_leased": 1}, {"paused": True}])
+@pytest.mark.parametrize("setting", [{"max_leased": 1}, {"paused": True}, {"pause_for": 600}])
 def test_get_nowait_returns_while_ready_jobs_are_held_back(db, setting):
     options = {"transport_options": {"consumer": "reader"}}
     with kombu.Connection("insi://", **options) as connection, connection.SimpleQueue("q") as queue:

@@ -416,3 +416,24 @@ def test_tls_a_prefix_and_a_token_that_never_shows(
     inspect = app.control.inspect(["one@test"], timeout=PATIENCE)
     shown = f"{inspect.stats()} {inspect.conf()} {inspect.report()} {worker.log.read_text()}"
     assert "insis://" in shown and token[1:] not in shown
+
+
+def test_workers_share_the_rate_limit_of_their_queue(db, make_app):
+    app = make_app(task_acks_late=True, worker_prefetch_multiplier=1)
+    queue = db.queue("celery", rate_limit=3, rate_per=DAY)
+    queue.create()
+    note.apply_async(["later"], countdown=700)  # it must not use a turn before its time
+    for number in range(5):
+        note.delay(number)
+    for name in "one", "two":
+        app.start_worker(name=name).wait_for("ready")
+
+    def notes():
+        return sorted(entry.text.split()) if (entry := db.get("notes")) else []
+
+    wait(lambda: notes() == ["0", "1", "2"] and not queue.length().leased, "three tasks have run")
+    length = queue.length()
+    assert (length.ready, length.delayed) == (2, 1) and length.resumes_in > DAY / 2
+    db.queue("celery", rate_limit=4, rate_per=DAY).create()
+    wait(lambda: notes() == ["0", "1", "2", "3"], "a higher limit applies at once")
+    assert queue.length().ready == 1

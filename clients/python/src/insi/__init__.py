@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from ._admin import ApiKey, Token
 from ._blobs import BlobInfo
+from ._jobs.batch import BatchFailure, BatchProgress
 from ._streams import Batch, Deleted, Event, Gap
 from ._sync import (
     Admin,
@@ -16,6 +17,7 @@ from ._sync import (
     Counters,
     Download,
     Job,
+    JobBatch,
     Lock,
     Lost,
     Mirror,
@@ -97,6 +99,8 @@ __all__ = [
     "BadRequest",
     "BadResponse",
     "Batch",
+    "BatchFailure",
+    "BatchProgress",
     "BatchTooLarge",
     "BlobInfo",
     "Blobs",
@@ -120,6 +124,7 @@ __all__ = [
     "Internal",
     "Item",
     "Job",
+    "JobBatch",
     "JobEvent",
     "JobFailed",
     "KeyReused",

@@ -20,3 +20,6 @@ async def throttle(session: Session, key: str, limit: int, per: Duration, wait: 
         return await wait_in_line(session, "/lock/acquire", body, wait, accept, let_expire)
     except (errors.Conflict, errors.LockLost):  # the latter: a grant has expired on its way
         return False
+    except errors.BadRequest as error:
+        error.args = (str(error).replace("'ttl'", "'per'"),)
+        raise

@@ -92,6 +92,12 @@ def as_list(names: Iterable[str]) -> list[str]:
     return list(names)
 
 
+def several(values: T) -> T:
+    if isinstance(values, str | bytes | bytearray | memoryview):  # it would count as its elements
+        raise TypeError("values must be an iterable of values, not a single one")
+    return values
+
+
 class HasValue:
     __slots__ = ()
     value: Value
@@ -162,7 +168,7 @@ def _added_later(*names: str) -> Callable[[T], T]:
     return decorate
 
 
-@_added_later("order_key", "consumer", "headers")
+@_added_later("order_key", "consumer", "headers", "batch")
 @dataclass(frozen=True, slots=True)
 class Item(HasValue):
     """A job as a list shows it."""
@@ -189,17 +195,19 @@ class Item(HasValue):
     """The worker that holds a leased job."""
     headers: Mapping[str, str] = dataclasses.field(default_factory=dict, hash=False)
     """Empty with `values=False`."""
+    batch: str | None = None
+    """The name of the batch that it is an open part of."""
 
 
 def read_item(item: Json, state: State) -> Item:
     value = decode(item) if "value" in item else None
     optional: list[Any] = [item.get(name) for name in ("age", "due", "error", "from")]
     optional += item.get("priority", 0), item.get("order_key"), item.get("consumer")
-    optional.append(item.get("headers", {}))
+    optional += item.get("headers", {}), item.get("batch")
     return Item(item.get("job", ""), state, value, item["bytes"], item["attempts"], *optional)
 
 
-@_added_later("blocked", "oldest_blocked")
+@_added_later("blocked", "oldest_blocked", "resumes_in")
 @dataclass(frozen=True, slots=True)
 class QueueLength:
     """The jobs of a queue by their state."""
@@ -214,13 +222,16 @@ class QueueLength:
     """Jobs that wait for an earlier one with their order key."""
     oldest_blocked: float | None = 0
     """Seconds for which the first of those has been blocked; None if that is not known."""
+    resumes_in: float | None = None
+    """Seconds until the next job may start, while `rate_limit` or `pause_for` holds jobs back."""
 
 
-def length_fields(queue: Json) -> tuple[int, int, int, float | None, bool, int, float | None]:
+def length_fields(queue: Json) -> tuple[Any, ...]:
     counts = queue["length"], queue["leased"], queue["delayed"]
     blocked = queue.get("blocked", 0)
     oldest_blocked = queue.get("oldest_blocked") if blocked else 0
-    return *counts, queue.get("oldest"), queue.get("paused", False), blocked, oldest_blocked
+    oldest, paused = queue.get("oldest"), queue.get("paused", False)
+    return *counts, oldest, paused, blocked, oldest_blocked, queue.get("resumes_in")
 
 
 QUEUE_COUNTERS = (
@@ -243,10 +254,13 @@ QUEUE_COUNTERS = (
     "expire_after",
     "discarded",
     *QUEUE_COUNTERS,
+    "resumes_in",
+    "rate_limit",
+    "rate_per",
 )
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueueInfo(QueueLength):
-    """A queue with the settings that it has."""
+    """A queue with its settings and its counters."""
 
     name: str
     lease: float | None
@@ -258,6 +272,8 @@ class QueueInfo(QueueLength):
     order_by_topic: bool = False
     max_length: int | None = None
     expire_after: float | None = None
+    rate_limit: int | None = None
+    rate_per: float | None = None
     discarded: int = 0
     """Jobs that have expired, and were deleted because the queue had no `dead`."""
     pushed: int | None = None

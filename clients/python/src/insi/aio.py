@@ -7,6 +7,7 @@ from ._background import Background, Opening, OpeningStream
 from ._blobs import Blobs, Download
 from ._client import Client
 from ._data import Cache, Counter, Counters
+from ._jobs.batch import JobBatch
 from ._jobs.job import Job
 from ._jobs.queue import Queue
 from ._lease import Lost, Signal
@@ -29,6 +30,7 @@ __all__ = [
     "Counters",
     "Download",
     "Job",
+    "JobBatch",
     "Lock",
     "Lost",
     "Mirror",

@@ -61,6 +61,14 @@ func (r request) run(on int64, op string) (any, error) {
 		return r.admin(kept[*insi.Client](on).Admin(), call)
 	case kind == "queue":
 		return r.queue(kept[queue](on), call)
+	case kind == "batch":
+		return r.batch(kept[*insi.JobBatch](on), call)
+	case op == "job.batch":
+		batch := kept[*insi.Job](on).Batch
+		if r.keep(batch); batch == nil {
+			return nil, nil
+		}
+		return object{"name": batch.Name()}, nil
 	case op == "job.ack":
 		if r.Result != nil {
 			kept[*insi.Job](on).SetResult(r.Result)
@@ -207,6 +215,7 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			shown["max_attempts"], shown["dead"] = known(queue.MaxAttempts), known(queue.Dead)
 			shown["max_leased"], shown["order_by_topic"] = known(queue.MaxLeased), queue.OrderByTopic
 			shown["max_length"], shown["expire_after"] = known(queue.MaxLength), known(queue.ExpireAfter.Seconds())
+			shown["rate_limit"], shown["rate_per"] = known(queue.RateLimit), known(queue.RatePer.Seconds())
 			shown["discarded"] = queue.Discarded
 			if queue.HasCounters {
 				shown["pushed"], shown["completed"], shown["failed"] = queue.Pushed, queue.Completed, queue.Failed
@@ -216,6 +225,11 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			shown["topics"] = append([]string{}, queue.Topics()...)
 			return shown
 		})
+	case "batch":
+		r.keep(db.Batch(r.Name))
+		return nil, nil
+	case "batches":
+		return collect(db.Batches(ctx, r.Prefix), showProgress)
 	case "locks":
 		return collect(db.Locks(ctx, r.Prefix), func(lock insi.LockInfo) any {
 			holders := []object{}
@@ -242,6 +256,9 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			}
 			if r.ExpireAfter != nil {
 				options = append(options, insi.WithExpireAfter(r.ExpireAfter.duration()))
+			}
+			if r.RateLimit != nil {
+				options = append(options, insi.WithRateLimit(*r.RateLimit, r.RatePer.duration()))
 			}
 			if r.NoDead {
 				options = append(options, insi.WithNoDead())
@@ -426,6 +443,8 @@ func (r request) queue(queue queue, op string) (any, error) {
 		return nil, queue.Purge(r.ctx)
 	case "pause":
 		return nil, queue.Pause(r.ctx)
+	case "pause_for":
+		return nil, queue.PauseFor(r.ctx, r.Duration.duration())
 	case "resume":
 		return nil, queue.Resume(r.ctx)
 	case "delete":
@@ -520,7 +539,7 @@ func (r request) commit(db *insi.Client) (any, error) {
 			var read any
 			read, err = r.entry(result.Entry(i))
 			reads = append(reads, read)
-		case "push", "fan_out":
+		case "push", "batch_push", "fan_out":
 			var id string
 			id, err = result.JobID(i)
 			ids = append(ids, known(id))
@@ -587,17 +606,13 @@ func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
 		case "holds_job":
 			tx.HoldsJob(kept[*insi.Job](c.Job))
 		case "fan_out":
-			var parts [][]byte
-			for _, part := range c.Parts {
-				parts = append(parts, part)
-			}
-			tx.FanOut(kept[queue](c.Queue).Queue, parts, kept[queue](c.Then).Queue, c.Value)
+			tx.FanOut(kept[queue](c.Queue).Queue, slices.Collect(c.parts), kept[queue](c.Then).Queue, c.Value)
 		case "ack":
 			tx.Ack(kept[*insi.Job](c.Job))
 		case "call":
 			tx.Call(c.Path, c.Body)
 		default:
-			unknown(c.Op)
+			addBatchCall(tx, c)
 		}
 	}
 	return tx
@@ -778,13 +793,14 @@ func showItem(item insi.Item) any {
 	return object{"id": item.ID, "state": item.State, "value": value(item.Value), "size": item.Size,
 		"attempts": item.Attempts, "age": item.Age.Seconds(), "due": known(item.Due.Seconds()),
 		"error": known(item.Error), "origin": known(item.Origin), "priority": item.Priority,
-		"order_key": known(item.OrderKey), "consumer": known(item.Consumer), "headers": item.Headers}
+		"order_key": known(item.OrderKey), "consumer": known(item.Consumer), "headers": item.Headers,
+		"batch": known(item.Batch)}
 }
 
 func showLength(length insi.QueueLength) object {
 	return object{"ready": length.Ready, "leased": length.Leased, "delayed": length.Delayed,
 		"oldest": length.Oldest.Seconds(), "paused": length.Paused, "blocked": length.Blocked,
-		"oldest_blocked": length.OldestBlocked.Seconds()}
+		"oldest_blocked": length.OldestBlocked.Seconds(), "resumes_in": known(length.ResumesIn.Seconds())}
 }
 
 // known turns the zero value into null.

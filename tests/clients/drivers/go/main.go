@@ -48,7 +48,7 @@ type arguments struct {
 	Topics                                         *[]string
 	Priority                                       int
 	Now                                            int64
-	Results, Deadline                              seconds
+	Results, Deadline, Duration                    seconds
 	Keys, IDs                                      []string
 	Reverse, Exact, All, Evict, Events, Blind      bool
 	Values, Exists                                 *bool
@@ -59,7 +59,7 @@ type arguments struct {
 	Timeout, TTL, Lease, Delay, Per, Interval      seconds
 	Wait                                           *seconds
 	Parts                                          []value
-	Queue, Then, Job, Lock, Entry                  int64
+	Queue, Then, Job, Lock, Entry, Batch           int64
 	Limit, Concurrency                             int
 	Endpoints, Rights                              []string
 	Only                                           map[string]json.RawMessage
@@ -76,6 +76,9 @@ type arguments struct {
 	MaxLeased                                      *int     `json:"max_leased"`
 	MaxLength                                      *int     `json:"max_length"`
 	ExpireAfter                                    *seconds `json:"expire_after"`
+	RateLimit                                      *int     `json:"rate_limit"`
+	RatePer                                        seconds  `json:"rate_per"`
+	SealAfter                                      seconds  `json:"seal_after"`
 	NoDead                                         bool     `json:"no_dead"`
 	Consumer, Tracing                              string
 	Headers                                        insi.Headers

@@ -18,6 +18,7 @@ from .._tx import Call, Commit, Tx, commit, make_call
 from .._values import Duration, Entry, HasValue, JobEvent, Json, Value, decode, encode, seconds
 from . import parts
 from .acks import Acks
+from .batch import JobBatch
 from .holds import hold_call
 from .results import find_job, result_key
 from .returns import noted
@@ -55,6 +56,8 @@ class Job(HasValue):
         self.order_key: str | None = item.get("order_key")
         self.headers: Mapping[str, str] = item.get("headers", {})
         """Those of its push or its event."""
+        self.batch = JobBatch(session, item["batch"]) if "batch" in item else None
+        """The batch that it is a part of. A final job has none: its value names its batch."""
         self._marker = self.order_key and parts.marker_of(self.queue, self.order_key, self.headers)
         self._session = session
         self._name = {"key": self.queue, "id": item["id"]}

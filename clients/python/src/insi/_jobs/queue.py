@@ -4,6 +4,7 @@ import contextlib
 import functools
 import math
 from collections.abc import AsyncIterator, Iterable, Mapping
+from datetime import timedelta
 
 from .. import errors
 from .._background import Background, run_until_signal
@@ -32,6 +33,7 @@ from .._values import (
     as_list,
     length_fields,
     positive,
+    present,
     read_item,
     seconds,
 )
@@ -45,6 +47,17 @@ from .worker import Handler, RetryDelay, Worker, delay_in_seconds
 DEFAULT_LEASE = 30.0
 
 SETTINGS_AGE = 5.0  # after this many seconds, a consumer reads a setting of its queue again
+
+
+def rate_settings(limit: int | None, per: Duration | None) -> Json:
+    """A worker would learn of a mistake only in the background."""
+    if limit is None and per is None:
+        return {}
+    if type(limit) is not int or limit < 0:
+        raise ValueError(f"rate_limit must be an integer, 0 or more: {limit!r}")
+    if (limit or per is not None) and not isinstance(per, int | float | timedelta):
+        raise ValueError(f"rate_limit needs a duration as rate_per: {per!r}")
+    return present(rate_limit=limit, rate_per=positive("rate_per", per))
 
 
 class Queue:
@@ -159,7 +172,7 @@ class Queue:
         """Leases the next job, or returns None if none comes within `wait` seconds.
 
         With `required` it raises QueueEmpty instead. If the queue is not really empty, the error's
-        `reason` is "paused", "max_leased", "blocked" or "expiring".
+        `reason` is "paused", "rate_limit", "max_leased", "blocked" or "expiring".
         """
         session, deadline = self._session, now() + seconds(wait)
         lease = await self._find_lease(session)
@@ -189,7 +202,10 @@ class Queue:
                 return None
 
     async def length(self) -> QueueLength:
-        """Counts the jobs. A queue that does not exist has none."""
+        """Counts the jobs. A queue that does not exist has none.
+
+        `Client.queues` also has the counters, such as `completed` and `failed`.
+        """
         try:
             found = await self._session.read("/queue/length", key=self.name)
         except errors.QueueNotFound:
@@ -263,8 +279,15 @@ class Queue:
         """Hands out no jobs until `resume`. Pushes continue, and running jobs finish."""
         await self._set_paused(True)
 
+    async def pause_for(self, duration: Duration) -> None:
+        """Hands out no jobs for this many seconds. Of two such pauses, the later end counts."""
+        if not isinstance(length := seconds(duration), int | float) or not 0 <= length < math.inf:
+            raise ValueError(f"pause_for needs a duration of 0 seconds or more: {duration!r}")
+        await self._session.need_level(10, "pause_for")
+        await self._session.write("/queue/new", key=self.name, pause_for=length, create=False)
+
     async def resume(self) -> None:
-        """Ends a pause."""
+        """Ends a pause, also one of `pause_for`."""
         await self._set_paused(False)
 
     async def _set_paused(self, paused: bool) -> None:

@@ -52,7 +52,7 @@ _SLOWEST_BYTES_PER_SECOND = 256 * 1024
 _CONNECTIONS = 100  # for short calls, and as many for uploads
 _LONGEST_LEVEL_WAIT = 2.0  # seconds
 # By level.
-_RELEASES = {3: "0.4.0", 4: "0.5.0", 5: "0.6.0", 6: "0.7.0", 7: "0.8.0", 8: "0.9.0", 9: "0.10.0"}
+_RELEASES = {level: f"0.{level + 1}.0" for level in range(3, 10)} | {10: "1.0.0"}
 
 
 def backoff(failures: int, first: float = 0.025, longest: float = 1.0) -> float:

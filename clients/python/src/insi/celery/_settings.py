@@ -30,9 +30,9 @@ class Settings:
         return self._known
 
     def delays_until_eta(self, session: Session) -> bool:
-        """Whether an early task could expire, or take a place of `max_leased`."""
+        """Whether an early task could expire, take a place of `max_leased`, or skip `rate_limit`."""
         known = self._read(session)
-        return known is None or bool(known.get("expire_after") or known.get("max_leased"))
+        return known is None or any(map(known.get, ("expire_after", "max_leased", "rate_limit")))
 
     def may_be_last(self, session: Session, attempt: int) -> bool:
         known = self._read(session)

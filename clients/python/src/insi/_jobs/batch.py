@@ -1,0 +1,187 @@
+"""Batches: the cluster counts their parts, and pushes a final job after the last one."""
+
+import contextlib
+import functools
+from collections.abc import AsyncIterable, AsyncIterator, Iterable
+from dataclasses import dataclass
+from typing import Any, Literal, Unpack
+
+from .. import errors
+from .._net.request import dumps
+from .._net.session import Session
+from .._tx import NEEDS_BATCH, AnyQueue, Call, PartOptions, TxBuilder, commit
+from .._values import Duration, HasValue, Json, Value, decode, several
+
+# One transaction of `push_many` holds up no other write for long, and passes common proxies.
+_MAX_PUSHES = 500
+_MAX_BYTES = 512 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class BatchProgress:
+    """A batch with the counts of its parts."""
+
+    name: str
+    then: str | None
+    """The queue of the final job; None if it is outside the prefix of the API key."""
+    state: Literal["filling", "sealed", "abandoned", "cancelled"]
+    ended: bool
+    """Whether the final job was pushed."""
+    open: int
+    succeeded: int
+    failed: int
+
+
+@dataclass(frozen=True, slots=True)
+class BatchFailure(HasValue):
+    """A part that has failed."""
+
+    id: str
+    value: Value
+    """The first 1024 bytes; 64 if the part was purged or cancelled."""
+    size: int
+    """The bytes of the whole value."""
+    error: str
+    """`dead: <its error>`, `expired`, `removed`, `moved`, `purged` or `cancelled`."""
+
+
+def _read_progress(batch: Json) -> BatchProgress:
+    counts = (batch[name] for name in ("state", "ended", "open", "succeeded", "failed"))
+    return BatchProgress(batch["key"], batch.get("then"), *counts)
+
+
+async def list_batches(session: Session, prefix: str) -> AsyncIterator[BatchProgress]:
+    await session.need_level(*NEEDS_BATCH)
+    async for batch in session.pages("/queue/batch/list", prefix=prefix):
+        yield _read_progress(batch)
+
+
+async def _each(values: Iterable[Value] | AsyncIterable[Value]) -> AsyncIterator[Value]:
+    if isinstance(values, AsyncIterable):
+        async for value in values:
+            yield value
+    else:
+        for value in values:
+            yield value
+
+
+class _Pushes:
+    """Sends pushes in transactions, which shrink if the cluster finds them too large."""
+
+    def __init__(self, session: Session) -> None:
+        self.sent = 0
+        self._session = session
+        self._calls: list[Call] = []
+        self._bytes = 0
+        self._most = _MAX_PUSHES
+
+    async def add(self, call: Call) -> None:
+        size = len(call.data) + len(dumps(call.message.headers if call.message else {}))
+        if len(self._calls) >= self._most or self._bytes + size > _MAX_BYTES:
+            await self.flush()
+        self._calls.append(call)
+        self._bytes += size
+
+    async def flush(self) -> None:
+        while calls := self._calls[: self._most]:
+            try:
+                await commit(self._session, calls)
+            except (errors.BatchTooLarge, errors.PayloadTooLarge):
+                if len(calls) == 1:
+                    raise
+                self._most = len(calls) // 2
+            else:
+                self.sent += len(calls)
+                del self._calls[: len(calls)]
+        self._bytes = 0
+
+
+class JobBatch:
+    """Jobs of any queues, its parts, and a final job that follows them.
+
+    Once the batch is no longer filling and has no open part, the cluster pushes exactly one final
+    job, whose value is the batch's name. `Tx` has the writes too, such as `batch_push`.
+    """
+
+    def __init__(self, session: Session, name: str) -> None:
+        self.name = name
+        self._session = session
+
+    def _tx(self) -> TxBuilder[AnyQueue, Any, Any]:
+        return TxBuilder([], functools.partial(commit, self._session))
+
+    async def _commit(self, tx: TxBuilder[AnyQueue, Any, Any]) -> Any:
+        return (await commit(self._session, tx._calls)).results[0]
+
+    async def begin(
+        self, *, then: AnyQueue | str, seal_after: Duration | None = None, follow_up: bool = False
+    ) -> None:
+        """Creates the batch, or raises Conflict if it exists. Its final job goes to `then`.
+
+        Without a `seal` within `seal_after` seconds, by default an hour, it is abandoned.
+        """
+        tx = self._tx().batch_begin(self, then=then, seal_after=seal_after, follow_up=follow_up)
+        await self._commit(tx)
+
+    async def push(
+        self,
+        queue: AnyQueue | str,
+        value: Value,
+        **options: Unpack[PartOptions],
+    ) -> str:
+        """Adds a part, as `Queue.push` does, and returns its id.
+
+        Raises Conflict if the batch is missing, has ended or is cancelled.
+        """
+        return str(await self._commit(self._tx().batch_push(self, queue, value, **options)))
+
+    async def push_many(
+        self,
+        queue: AnyQueue | str,
+        values: Iterable[Value] | AsyncIterable[Value],
+        **options: Unpack[PartOptions],
+    ) -> int:
+        """Adds a part for each value, and counts them. Only asyncio takes an async iterable.
+
+        Many values take several transactions. If one fails, the earlier parts stay in the batch,
+        and the error has a note with their number.
+        """
+        pushes = _Pushes(self._session)
+        try:
+            async for value in _each(several(values)):
+                await pushes.add(*self._tx().batch_push(self, queue, value, **options)._calls)
+            await pushes.flush()
+        except Exception as error:
+            if not pushes.sent:
+                raise
+            note = f"push_many has stopped after the first {pushes.sent} values"
+            if isinstance(error, errors.Unavailable | errors.Closed):
+                raise errors.OutcomeUnknown(f"{note}: {error}") from error  # something was written
+            error.add_note(note)
+            raise
+        return pushes.sent
+
+    async def seal(self) -> None:
+        """Lets the batch end after its last part. Until then, parts can still add parts."""
+        await self._commit(self._tx().batch_seal(self))
+
+    async def cancel(self) -> None:
+        """Removes the open parts, which count as failed. The final job follows."""
+        await self._commit(self._tx().batch_cancel(self))
+
+    async def delete(self) -> None:
+        """Deletes the batch, if it exists. Open parts run on, and no final job follows them."""
+        await self._commit(self._tx().batch_delete(self))
+
+    async def progress(self) -> BatchProgress | None:
+        """The state and the counts, or None if the batch does not exist."""
+        await self._session.need_level(*NEEDS_BATCH)
+        with contextlib.suppress(errors.NotFound):
+            return _read_progress(await self._session.read("/queue/batch/get", key=self.name))
+        return None
+
+    async def failures(self) -> AsyncIterator[BatchFailure]:
+        """The first 10,000 parts that have failed. Raises NotFound if the batch does not exist."""
+        await self._session.need_level(*NEEDS_BATCH)
+        async for part in self._session.pages("/queue/batch/failures", key=self.name):
+            yield BatchFailure(part["job"], decode(part), part["bytes"], part["error"])
