@@ -83,6 +83,7 @@ GO_IMPORTS = """
     "strconv"; "strings"; "syscall"; "time"; "github.com/netresearch/go-cron"
     "go.opentelemetry.io/otel"; "go.opentelemetry.io/otel/propagation"
     "go.opentelemetry.io/otel/sdk/trace"; "insi.internal/insi/otelinsi"; "math/rand/v2"
+    "slices"
 """
 
 

@@ -363,8 +363,44 @@ def _(example: Example, api: Client) -> None:
     fill(api, "texts", *range(12))
     example.start()
     example.printed(10)
-    until(lambda: api.lock_get("texts:rate").json["waiting"] == 1, "the next job waits", 30)
-    assert len(example.printed()) == 10
+    until(lambda: lengths(api, "texts") == (2, 0, 0), "the next jobs wait", 30)
+    assert example.printed() == [f"sending {number}" for number in range(10)]
+    assert {"rate_limit": 10, "rate_per": 60}.items() <= listed(api, "texts").items()
+
+
+@checks("When the provider answers 429")
+def _(example: Example, api: Client) -> None:
+    fill(api, "texts", 200, 429)
+    example.start()
+    until(lambda: "pause_for" in listed(api, "texts"), "the queue is paused", 30)
+    until(lambda: lengths(api, "texts") == (1, 0, 0), "the job waits", 30)
+    assert [(job["value"], job["attempts"]) for job in api.all_items("texts")] == [("429", 0)]
+
+
+@checks("A limit for each customer")
+def _(example: Example, api: Client) -> None:
+    fill(api, "hooks")
+    for customer in "ada", "ada", "ada", "bob":
+        expect(api.push("hooks", "x", order_key=customer), 200)
+    example.start()
+    until(lambda: api.lock_get("hooks/ada").json["waiting"] == 1, "the third job waits", 30)
+    assert sorted(example.printed(3)) == ["calling ada", "calling ada", "calling bob"]
+
+
+@checks("A batch of jobs with a final step")
+def _(example: Example, api: Client) -> None:
+    until(lambda: not api.get_path("/queue/batch/list").data, "the batch is deleted", 30)
+
+
+@checks("A producer that survives crashes")
+def _(example: Example, api: Client) -> None:
+    expect(api.set("import 8/next", "300"), 200)  # as after a crash
+    example.start()
+    until(lambda: api.get("import 8/next").status == 404, "the plan is done", 30)
+    rows = [f"row {number}" for number in range(300, 1000)]
+    assert [job["value"] for job in api.all_items("checks")] == rows
+    progress = api.get_path("/queue/batch/get", key="import 8").json
+    assert {"state": "sealed", "open": 700, "succeeded": 1}.items() <= progress.items()
 
 
 @checks("Reporting progress")
