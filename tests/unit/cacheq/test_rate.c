@@ -2,7 +2,7 @@
 #include "base/version.h"
 #include "steering.h"
 
-#define MINUTE_MS 60000
+#define MINUTE_MS 60000UL
 
 static void start(void)
 {
