@@ -134,6 +134,12 @@ choose() {
         END { if (!base) exit 1; take(base); take(last); if (newest_index > end) take(newest) }'
 }
 
+# base/date.c also knows four more zones than date(1), and git's year before the zone.
+parse_time() {
+    date +%s%3N -d "$(lines "$1" | sed -E 's/HKT|AWST/+0800/I; s/AEST/+1000/I; s/AEDT/+1100/I
+        s/(:[0-9]{2}) +([0-9]{4}) +([-+][0-9:]+)/\1 \3 \2/')"
+}
+
 # insid refuses a directory without the file `cluster`, so that goes first, and comes back last.
 fetch() {
     folder=$2 index=0 date_ms=0
@@ -141,7 +147,7 @@ fetch() {
     rm -f "$folder/cluster"
     case ${3-0} in
     '') fail "--before needs an index or a time" ;;
-    *[!0-9]*) date_ms=$(date -d "$3" +%s%3N) ;;
+    *[!0-9]*) date_ms=$(parse_time "$3") ;;
     *) index=${3-0} ;;
     esac
 

@@ -329,6 +329,28 @@ def test_a_fetch_hides_no_irregularity_from_insid(tmp_path, flags, needed, needl
     assert files(folder) == {"cluster", *map(name, needed.split())}
 
 
+@pytest.mark.parametrize(
+    "time",
+    [
+        "2020-01-31 09:30 UTC",
+        "Fri Jan 31 10:30:00 2020 +0100",
+        "Fri Jan 31 04:30:00 2020 -0500",
+        "Fri 2020-01-31 17:30:00 HKT",
+        "2020-01-31 17:30:00 awst",
+        "Fri Jan 31 19:30:00 AEST 2020",
+        "Fri 2020-01-31 20:30:00 AEDT",
+    ],
+)
+def test_a_fetch_reads_a_time_as_insid_does(tmp_path, time):
+    source, folder, date_ms = tmp_path / "source", tmp_path / "fetched", 1580463000_000
+    backups = [f"{index:020}-{date_ms + index - 3}.backup" for index in (1, 2, 3)]
+    source.mkdir()
+    for name in "cluster", *backups:
+        (source / name).write_text(name)
+    subprocess.run([SCRIPT, "fetch", source, folder, "--before", time], check=True, timeout=120)
+    assert files(folder) == {"cluster", *backups[1:]}
+
+
 def test_an_interrupted_fetch_is_never_restored(bucket, days, cluster, tmp_path):
     folder = tmp_path / "fetched"
     for number in itertools.count(1):
