@@ -63,6 +63,17 @@ static void verify_log(struct verify *verify, const struct archive_file *file)
         verify->to = to;
 }
 
+/* Only a restore reads the backup's cluster time, which shows whether the clock is to blame. */
+static void verify_warn_of_return(const struct verify *verify, const struct archive_file *file)
+{
+    char path[ARCHIVE_PATH_BYTES];
+    if (verify->to.date_ms > file->date_ms + 1)
+        print_error("Warning",
+                    "%s is older than writes with lower indexes. Either a clock was set back, or "
+                    "the nodes have returned to old disks, and a restore refuses that backup",
+                    archive_path(path, &verify->archive, file));
+}
+
 static void verify_backup(struct verify *verify, const struct archive_file *file)
 {
     if (!verify_count(verify, file, archive_check_backup(&verify->archive, file)) ||
@@ -73,6 +84,7 @@ static void verify_backup(struct verify *verify, const struct archive_file *file
         print_error("Warning",
                     "the archive has a gap: --before %" PRIu64 " to %" PRIu64 " cannot be restored",
                     verify->to.before + 1, file->last);
+    verify_warn_of_return(verify, file);
     verify->from = verify->to = (struct verify_point){file->last + 1, file->date_ms + 1};
 }
 

@@ -16,6 +16,7 @@ struct download {
     const struct download_params *params;
     const struct client_attempt *attempt; /* the present one */
     bool has_begun;                       /* the content; output is valid */
+    bool has_named_wait;
     struct output output;
     uint64_t bytes;
     int error; /* why insic ended it; reported */
@@ -55,6 +56,20 @@ static int download_judge(const struct download *download, const struct client_a
     return attempt->error != 0 ? attempt->error : E_IO;
 }
 
+/* Without another server to ask, a frozen node cannot be told from one that is busy. */
+static bool download_name_wait(void *arg, uint64_t silent_ms, int *out_wait_ms)
+{
+    struct download *download = arg;
+    (void)out_wait_ms;
+    if (!download->has_named_wait &&
+        clock_boot_ms() > silent_ms + download->client->options->timeout_ms) {
+        download->has_named_wait = true;
+        print_note("Still waiting for %s, which is either preparing its response or frozen",
+                   download->attempt->target->name);
+    }
+    return false;
+}
+
 /* Returns whether a probe has broken the attempt off. */
 static bool download_try(struct download *download, struct client_attempt *attempt, bool can_move)
 {
@@ -73,8 +88,12 @@ static bool download_try(struct download *download, struct client_attempt *attem
                                        .on_bytes = download_on_bytes,
                                        .arg = download,
                                        .silence_ms = params->silence_ms};
-    if (can_move)
+    if (can_move) {
         probe_attach(client->probe, &request, NULL, false);
+    } else if (params->begin_ms > client->options->timeout_ms) {
+        request.must_leave = download_name_wait;
+        request.arg = download;
+    }
     download->attempt = attempt;
     attempt->error = http_stream(client->http, &request, &stream, &attempt->answer);
     download->attempt = NULL;

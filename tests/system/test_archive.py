@@ -355,6 +355,7 @@ def test_a_backup_of_abandoned_writes_does_not_hide_newer_ones(node, archive, tm
     for path in first_life:  # a partial copy has no files that overlap
         path.unlink()
     check_refused()
+    assert f"{abandoned} is older than writes with lower indexes" in archive.verify()[1]
     abandoned.unlink()
     assert reverted.end() >= last
     assert f"before={reverted.end() + 1} " in rescued(archive)

@@ -6,8 +6,9 @@ import struct
 
 import pytest
 
-from fake_server import Answer, FakeServer, refusal
+from fake_server import HANG, Answer, FakeServer, refusal
 from harness.terminal import on_a_terminal
+from insic_tool import KEY
 
 NAMES = ["manifest", "storage.mdb", "cacheq.mdb", "events.mdb"]
 
@@ -68,6 +69,14 @@ def test_what_fails_leaves_the_last_backup_alone(insic, answer, message):
     assert os.listdir(insic.folder) == ["b"]
     with open(path, encoding="utf-8") as file:
         assert file.read() == "the last one"
+
+
+def test_a_long_wait_for_the_only_server_is_named(insic):
+    """Behind a load balancer, insic cannot tell a frozen node from a large snapshot."""
+    with FakeServer(HANG) as server:
+        flags = "--endpoint", server.url, "--key", KEY, "--timeout", "1s"
+        with insic.start(*flags, "backup", "b") as running:
+            running.wait_error(f"Still waiting for {server.url}")
 
 
 def test_a_full_disk_is_named(insic):
