@@ -50,7 +50,9 @@ static int client_open_http(struct client *client)
     const uint64_t timeout_ms = client->options->timeout_ms;
     /* A name whose lookup hangs must leave some time for the other servers. */
     const uint64_t lookup_ms = client->targets.count > 1 ? timeout_ms * 3 / 4 : timeout_ms;
-    struct http_options http = {.skip_verify = config->client_skip_verify, .lookup_ms = lookup_ms};
+    struct http_options http = {.skip_verify = config->client_skip_verify,
+                                .lookup_ms = lookup_ms,
+                                .timeout_ms = timeout_ms};
     if (client->configured && config->tls.enabled && !config->client_skip_verify) {
         http.ca = config->tls.ca.path;
         http.ca_only = !client->options->endpoint;

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -582,8 +583,17 @@ static void http_set_target(struct insic_http *http, const struct target *target
         (void)http_falls_back(http, CURLE_COULDNT_RESOLVE_HOST);
 }
 
+/* A request that has only a share of --timeout keeps that share, as long as there is time left. */
+static void http_deduct_lookup(const struct insic_http *http, struct http_request *request,
+                               uint64_t waited_ms)
+{
+    const uint64_t whole_ms = MAX(request->timeout_ms, http->options.timeout_ms);
+    if (request->repeat_ms == 0)
+        request->timeout_ms = MIN(request->timeout_ms, whole_ms - MIN(waited_ms, whole_ms - 1));
+}
+
 /* Returns 0 if the request can begin, or E_TIMEOUT with the reason in the answer. */
-static int http_await_lookup(const struct insic_http *http, const struct http_request *request,
+static int http_await_lookup(const struct insic_http *http, struct http_request *request,
                              struct http_answer *answer)
 {
     const struct target *target = request->target;
@@ -595,8 +605,10 @@ static int http_await_lookup(const struct insic_http *http, const struct http_re
         if (error == 0 && lookup_has_failed(target->lookup))
             error = lookup_wait(target->fallback_lookup, patience_ms, wait_ms);
     }
-    if (error == 0)
+    if (error == 0) {
+        http_deduct_lookup(http, request, clock_boot_ms() - begun_ms);
         return 0;
+    }
     *answer = (struct http_answer){.problem = "the lookup of its name has timed out"};
     buf_init(&answer->body, HTTP_ANSWER_BYTES_MAX);
     return E_TIMEOUT;
@@ -755,23 +767,25 @@ static int http_exchange(struct insic_http *http, const struct http_request *req
 int http_send(struct insic_http *http, const struct http_request *request,
               struct http_answer *answer)
 {
-    const int error = http_await_lookup(http, request, answer);
-    return error != 0 ? error : http_exchange(http, request, NULL, answer);
+    struct http_request rest = *request;
+    const int error = http_await_lookup(http, &rest, answer);
+    return error != 0 ? error : http_exchange(http, &rest, NULL, answer);
 }
 
 int http_stream(struct insic_http *http, const struct http_request *request,
                 const struct http_stream *stream, struct http_answer *answer)
 {
-    int error = http_await_lookup(http, request, answer);
+    struct http_request rest = *request;
+    int error = http_await_lookup(http, &rest, answer);
     if (error != 0)
         return error;
     struct follow follow = {.http = http,
-                            .request = request,
+                            .request = &rest,
                             .stream = stream,
                             .answer = answer,
                             .sent_ms = clock_boot_ms(),
-                            .deadline_ms = clock_boot_ms() + request->timeout_ms};
-    error = http_exchange(http, request, &follow, answer);
+                            .deadline_ms = clock_boot_ms() + rest.timeout_ms};
+    error = http_exchange(http, &rest, &follow, answer);
     http_expire_lookups(request->target);
     return follow_result(&follow, error);
 }

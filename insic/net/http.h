@@ -19,10 +19,11 @@
 struct insic_http;
 
 struct http_options {
-    const char *ca;     /* file with the certificates to trust; NULL: the system's */
-    bool ca_only;       /* trust no others than those of ca */
-    bool skip_verify;   /* accept any certificate */
-    uint64_t lookup_ms; /* for the first lookup of a name; a request's own limits begin after it */
+    const char *ca;      /* file with the certificates to trust; NULL: the system's */
+    bool ca_only;        /* trust no others than those of ca */
+    bool skip_verify;    /* accept any certificate */
+    uint64_t lookup_ms;  /* for the first lookup of a name; a request's own limits begin after it */
+    uint64_t timeout_ms; /* for lookup and request together, unless the request's own is longer */
 };
 
 /* Strings of the options must live as long as the result. */

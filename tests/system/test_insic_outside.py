@@ -3,13 +3,14 @@
 import contextlib
 import ipaddress
 import os
+import re
 import shutil
 import signal
 import socket
 
 import pytest
 
-from fake_server import DROP, FakeServer, answer
+from fake_server import DROP, HANG, FakeServer, answer
 from harness.certificates import Authority
 from harness.client import expect
 from harness.name_server import NameServer
@@ -113,6 +114,17 @@ def test_without_any_name_server_the_error_names_the_lookup(resolver):
         flags = *endpoints(server.port, NAMES[:1]), "--key", KEY, "--timeout", "1s"
         run = resolver.run(*flags, "get", "k")
     assert run.status == 1 and "the lookup of its name has timed out" in run.error
+
+
+@pytest.mark.root
+def test_a_slow_lookup_counts_toward_the_timeout(resolver):
+    """The resolver needs 5 s. The error has the limit of the request, so load does not matter."""
+    resolver.first.is_dead = True
+    with FakeServer(HANG) as server:
+        flags = *endpoints(server.port, NAMES[:1]), "--key", KEY, "--timeout", "9s"
+        run = resolver.run(*flags, "get", "k")
+    waited = re.search(r"timed out after (\d+) milliseconds", run.error)
+    assert run.status == 1 and waited and int(waited[1]) < 9000, run
 
 
 @pytest.mark.root
