@@ -1,0 +1,290 @@
+/* command_run.c - finds a command, checks its words, and runs it or prints its help. */
+#include "insic/command.h"
+
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/error.h"
+#include "insic/text/print.h"
+
+#define COMMAND_USAGE_BYTES 256
+
+static const struct {
+    const char *usage, *help;
+} command_conditions[] = {
+    {"--if-index", "--if-index N          the key was last written at this index (see -o json)"},
+    {"--if-value", "--if-value V          the key has this value"},
+    {"--if-absent", "--if-absent           the key does not exist"},
+    {"--lock", "--lock KEY --fence N  this fence still holds the lock"},
+};
+
+/* How many words name this command; 0: they name another one. */
+static unsigned command_match(const char *name, char *const *words, unsigned count)
+{
+    const char *space = strchr(name, ' ');
+    size_t first = space ? (size_t)(space - name) : strlen(name);
+    if (count == 0 || strlen(words[0]) != first || memcmp(words[0], name, first) != 0)
+        return 0;
+    if (!space)
+        return 1;
+    return count > 1 && strcmp(words[1], space + 1) == 0 ? 2 : 0;
+}
+
+const struct insic_command *command_find(char *const *words, unsigned count, unsigned *out_words)
+{
+    for (const struct insic_command *command = command_table; command->name; command++) {
+        *out_words = command_match(command->name, words, count);
+        if (*out_words > 0)
+            return command;
+    }
+    return NULL;
+}
+
+static bool command_is_in_group(const struct insic_command *command, const char *word)
+{
+    size_t len = strlen(word);
+    return strncmp(command->name, word, len) == 0 && command->name[len] == ' ';
+}
+
+bool command_is_group(const char *word)
+{
+    for (const struct insic_command *command = command_table; command->name; command++)
+        if (command_is_in_group(command, word))
+            return true;
+    return false;
+}
+
+static void command_print_line(FILE *out, const char *begin, const struct insic_command *command)
+{
+    bool root = command->needs == COMMAND_NEEDS_ROOT || command->needs == COMMAND_NEEDS_ADMIN;
+    fprintf(out, "%sinsic %s%s%s%s\n", begin, root ? "--root " : "", command->name,
+            command->arguments[0] ? " " : "", command->arguments);
+}
+
+void command_print_usage(FILE *out, const struct insic_command *command)
+{
+    command_print_line(out, "Usage: ", command);
+}
+
+void command_print_group(FILE *out, const char *word)
+{
+    const char *begin = "Usage: ";
+    for (const struct insic_command *command = command_table; command->name; command++)
+        if (command_is_in_group(command, word)) {
+            command_print_line(out, begin, command);
+            begin = "       ";
+        }
+}
+
+void command_print_help(FILE *out, const struct insic_command *command)
+{
+    command_print_usage(out, command);
+    fprintf(out, "\n%c%s\n", command->help[0] & ~0x20, command->help + 1); /* capital letter */
+    if (!command->conditions)
+        return;
+    fputs("\nConditions; if one is false, nothing is written, and that is a conflict:\n", out);
+    for (size_t i = 0; i < sizeof(command_conditions) / sizeof(command_conditions[0]); i++)
+        if (strstr(command->conditions, command_conditions[i].usage))
+            fprintf(out, "  %s\n", command_conditions[i].help);
+}
+
+void command_print_overview(FILE *out)
+{
+    fputs("insic - the command line of INSI\n"
+          "\n"
+          "  insic [flags] <command> [arguments]\n"
+          "\n",
+          out);
+    for (const struct insic_command *command = command_table; command->name; command++) {
+        int width = fprintf(out, "  %s %s", command->name, command->arguments);
+        if (width > 42) {
+            fputc('\n', out);
+            width = 0;
+        }
+        fprintf(out, "%*s%.*s\n", 44 - width, "", (int)strcspn(command->help, "\n"), command->help);
+        if (command->more_flags)
+            fprintf(out, "      %s\n", command->more_flags);
+        if (command->conditions)
+            fprintf(out, "      %s\n", command->conditions);
+    }
+    fputs("  help [command]                            explain one command\n"
+          "\n"
+          "Flags:\n"
+          "  --config FILE     the configuration (default: cluster.yaml, insi-data/cluster.yaml)\n"
+          "  --target NODE     ask only this node of the configuration\n"
+          "  --endpoint URL    ask this server, such as http://127.0.0.1:8443; or $INSI_ENDPOINT\n"
+          "  --root            use the root token from the configuration\n"
+          "  --key TOKEN       use this token; other users may see it in the list of processes\n"
+          "  --timeout 10s     give up after this time\n"
+          "  -o text|json      json: print the server's response unchanged, on one line\n"
+          "  --exit-codes      exit with status 3 for \"not found\" and conflicts\n"
+          "  --                treat all following words as arguments\n"
+          "  --help, --version\n"
+          "\n"
+          "The token comes from --root, else from --key, else from $INSI_API_KEY.\n"
+          "Exit status: 0 done, 1 refused or failed, 2 wrong usage.\n",
+          out);
+}
+
+static int command_refuse_words(char *const *words, unsigned count)
+{
+    const char *second = count > 1 ? words[1] : "";
+    const struct insic_command *similar = command_guess(command_table, words[0], second);
+    bool is_group = command_is_group(words[0]);
+    if (similar)
+        print_error("Error", "unknown command '%s%s%s'; did you mean '%s'?", words[0],
+                    is_group ? " " : "", is_group ? second : "", similar->name);
+    else if (is_group)
+        print_error("Error", "'%s' needs a subcommand", words[0]);
+    else
+        print_error("Error", "unknown command '%s'", words[0]);
+    if (is_group)
+        command_print_group(stderr, words[0]);
+    else
+        print_note("Usage: insic [flags] <command> [arguments]; see 'insic help'");
+    return E_USAGE;
+}
+
+static int command_check_count(const struct insic_command *command,
+                               const struct arguments *arguments)
+{
+    unsigned least = arguments_least(command->arguments), most = arguments_most(command->arguments);
+    unsigned count = arguments->count;
+    if (count >= least && count <= most)
+        return 0;
+    for (unsigned i = 0; i < count; i++)
+        if (strncmp(arguments->list[i], "--", 2) == 0) {
+            print_error("Error", "'%s' has no flag '%s'", command->name, arguments->list[i]);
+            return E_USAGE;
+        }
+    char wanted[32];
+    if (most == UINT_MAX)
+        snprintf(wanted, sizeof(wanted), "at least %u", least);
+    else if (least == most)
+        snprintf(wanted, sizeof(wanted), "%u", least);
+    else
+        snprintf(wanted, sizeof(wanted), "%u to %u", least, most);
+    print_error("Error", "'%s' takes %s argument%s, not %u", command->name, wanted,
+                most == 1 || (most == UINT_MAX && least == 1) ? "" : "s", count);
+    return E_USAGE;
+}
+
+static int command_check_text(const struct insic_command *command, char *const *arguments,
+                              unsigned count)
+{
+    for (unsigned i = 0; i < count; i++) {
+        json_t *text = json_string(arguments[i]); /* NULL if it is not UTF-8 */
+        json_decref(text);
+        if (!text) {
+            print_error("Error", "argument %u of '%s' is not valid UTF-8", i + 1, command->name);
+            return E_USAGE;
+        }
+    }
+    return 0;
+}
+
+/* Whether the root token is certainly missing. The server checks any other token. */
+static bool command_lacks_root(const struct insic_command *command, const struct options *options)
+{
+    const char *token = options->key ? options->key : getenv("INSI_API_KEY");
+    if (options->root)
+        return false;
+    return command->needs == COMMAND_NEEDS_ROOT ||
+           (command->needs == COMMAND_NEEDS_ADMIN && (!token || !token[0]));
+}
+
+static int command_run_checked(const struct options *options, const struct insic_command *command,
+                               struct arguments *arguments)
+{
+    struct client client;
+    if (command->alone && arguments_flag(arguments, command->alone))
+        return command->run(NULL, arguments);
+    if (command_lacks_root(command, options)) {
+        print_error("Error", "%s requires --root flag", command->name);
+        return E_DENIED;
+    }
+    int error = client_open(&client, options, command->needs != COMMAND_NEEDS_NONE);
+    if (error == 0) {
+        error = command->run ? command->run(&client, arguments)
+                             : command_call(&client, command, arguments);
+        if (error == E_USAGE)
+            command_print_usage(stderr, command);
+        else
+            arguments_warn_of_flags(arguments, command->name);
+    }
+    client_close(&client);
+    return error;
+}
+
+/* Runs the command that the first words name. */
+static int command_run_one(const struct options *options, const struct insic_command *command,
+                           unsigned name_words)
+{
+    struct arguments arguments;
+    char *const *words = options->words + name_words;
+    unsigned count = options->word_count - name_words, plain_from = options->plain_from;
+    plain_from = plain_from > name_words ? plain_from - name_words : 0;
+    char usage[COMMAND_USAGE_BYTES];
+    CHECK((size_t)snprintf(usage, sizeof(usage), "%s%s%s", command->arguments,
+                           command->more_flags ? command->more_flags : "",
+                           command->conditions ? command->conditions : "") < sizeof(usage));
+    int error = arguments_parse(&arguments, usage, words, count, plain_from);
+    error = error != 0 ? error : command_check_count(command, &arguments);
+    unsigned own =
+        arguments_have_command(command->arguments) && plain_from < count ? plain_from : count;
+    error = error != 0 ? error : command_check_text(command, words, own);
+    if (error != 0)
+        command_print_usage(stderr, command);
+    else
+        error = command_run_checked(options, command, &arguments);
+    arguments_fini(&arguments);
+    return error;
+}
+
+/* "insic help", "insic help api add", "insic api add --help" */
+static int command_help(char *const *words, unsigned count)
+{
+    unsigned used;
+    const struct insic_command *command = command_find(words, count, &used);
+    if (count == 0)
+        command_print_overview(stdout);
+    else if (command)
+        command_print_help(stdout, command);
+    else if (command_is_group(words[0]))
+        command_print_group(stdout, words[0]);
+    else
+        return command_refuse_words(words, count);
+    return 0;
+}
+
+static bool command_asks_for_help(char *const *arguments, unsigned count)
+{
+    return count == 1 && (strcmp(arguments[0], "--help") == 0 || strcmp(arguments[0], "-h") == 0);
+}
+
+int command_run(const struct options *options)
+{
+    char *const *words = options->words;
+    unsigned count = options->word_count, used;
+    if (options->help)
+        return command_help(words, count);
+    if (count == 0) {
+        print_error("Error", "a command is missing");
+        command_print_overview(stderr);
+        return E_USAGE;
+    }
+    if (strcmp(words[0], "help") == 0)
+        return command_help(words + 1, count - 1);
+    const struct insic_command *command = command_find(words, count, &used);
+    if (command && command->run == command_lock_list && options->plain_from != UINT_MAX)
+        command = command_find(words, 1, &used); /* "lock list -- make" takes the lock "list" */
+    if (command && command_asks_for_help(words + used, count - used))
+        return command_help(words, used);
+    if (!command && command_is_group(words[0]) && command_asks_for_help(words + 1, count - 1))
+        return command_help(words, 1);
+    if (!command)
+        return command_refuse_words(words, count);
+    return command_run_one(options, command, used);
+}
