@@ -1,6 +1,8 @@
 /* command.c - the table of commands, with their usage and help. */
 #include "insic/command.h"
 
+#include "base/version.h"
+
 #define TOKEN COMMAND_NEEDS_TOKEN
 #define ROOT COMMAND_NEEDS_ROOT
 #define ADMIN COMMAND_NEEDS_ADMIN
@@ -223,6 +225,8 @@ const struct insic_command command_table[] = {
      "--lease: pops get items for this long, and have to acknowledge them with 'queue ack'.\n"
      "--max-attempts: an item that failed this often moves to the queue of --dead.\n"
      "--max-leased N: all consumers together hold at most N jobs. 0 removes the limit.\n"
+     "--rate-limit N --rate-per D: all consumers together get at most N jobs in any such time.\n"
+     "--rate-limit 0 removes the limit.\n"
      "--max-length N: refuse producers while the queue has N jobs, in any state. 0: no limit.\n"
      "--expire-after D: a job that has waited for this long moves to the queue of --dead, or is\n"
      "deleted if there is none. 0s: never.\n"
@@ -234,17 +238,20 @@ const struct insic_command command_table[] = {
      "--no-order-by-topic.\n" FOLLOW_UP_HELP,
      .run = command_queue_new,
      .more_flags = "[--max-length N] [--expire-after D] [--no-dead] [--topic T]... [--no-topics]\n"
-                   "      [--order-by-topic] [--no-order-by-topic] [--follow-up]"},
+                   "      [--order-by-topic] [--no-order-by-topic] [--rate-limit N] "
+                   "[--rate-per D] [--follow-up]"},
     {"queue push", "<key> <value> [--delay 10m] [--priority 5] [--unique NAME] [--print-job]",
      TOKEN,
      "add an item to the end of a queue\n--delay: nobody gets it before this time has passed.\n"
      "--priority: from -9 to 9, by default 0. Items with a higher one come first.\n"
      "--unique: add nothing if a job of this name waits for its first attempt.\n"
      "--order-key K: the job is blocked until earlier ones with this key have left the queue.\n"
+     "--batch NAME: the job is a part of this batch; see 'queue batch new'.\n"
      "--header NAME=VALUE: a text that stays with the job. Repeat the flag for up to 32.\n"
      "--print-job: print only the job, which names the item for its whole life.\n" FOLLOW_UP_HELP,
      .run = command_queue_push,
-     .more_flags = "[--order-key K] [--header NAME=VALUE]... [--follow-up]", .conditions = IF_LOCK},
+     .more_flags = "[--order-key K] [--batch NAME] [--header NAME=VALUE]... [--follow-up]",
+     .conditions = IF_LOCK},
     {"queue pop", "<key> [--wait 5s] [--lease 30s] [--count 10] [--raw] [--print-job]", TOKEN,
      "take and print the first item\n"
      "--wait: if the queue is empty, wait up to this long for an item (at most 60s).\n"
@@ -267,7 +274,8 @@ const struct insic_command command_table[] = {
     {"queue list", "[prefix]", TOKEN,
      "list queues with their lengths and settings\n"
      "OLDEST is the longest time for which an item has been ready, and OLDEST-BLOCKED that\n"
-     "for which one has waited for its order key.",
+     "for which one has waited for its order key. RESUMES-IN is the time for which a rate limit\n"
+     "or 'queue pause --for' still holds jobs back.",
      .run = command_queue_list},
     {"queue items", "<key> [job] [--state ready] [--order-key K] [--limit 100] [--raw]", TOKEN,
      "list the jobs of a queue, or show one\n"
@@ -299,8 +307,9 @@ const struct insic_command command_table[] = {
      .run = command_queue_remove},
     {"queue purge", "<key>", TOKEN, "delete all items of a queue, and keep its settings",
      .path = "/queue/purge", BODY(KEY_FIELD)},
-    {"queue pause", "<key>", TOKEN,
-     "let pops find a queue empty\nPushes continue, and so do the jobs that have begun.",
+    {"queue pause", "<key> [--for 30s]", TOKEN,
+     "let pops find a queue empty\nPushes continue, and so do the jobs that have begun.\n"
+     "--for: the pause ends by itself after this time. Of two such pauses, the later end counts.",
      .run = command_queue_pause},
     {"queue resume", "<key>", TOKEN, "end the pause of a queue", .run = command_queue_resume},
     {"queue delete", "<key>", TOKEN, "delete a queue and its items", .path = "/queue/delete",
@@ -309,10 +318,35 @@ const struct insic_command command_table[] = {
      .path = "/queue/length", .prints = "length", .type = JSON_INTEGER},
     {"queue peek", "<key> [--raw]", TOKEN,
      "print the first item of a queue without removing it\n" RAW, .run = command_queue_peek},
+    {"queue batch new", "<key> <then> [--seal-after 1h] [--follow-up]", TOKEN,
+     "begin a batch of jobs\n"
+     "Add its parts with 'queue push --batch', and then seal it. After the last part, the queue\n"
+     "<then> gets one final job, whose value is <key>. It is a conflict if the batch exists.\n"
+     "--seal-after: without a seal within this time, the batch is abandoned, and ends "
+     "too.\n" FOLLOW_UP_HELP,
+     .run = command_queue_batch_new},
+    {"queue batch seal", "<key>", TOKEN, "let a batch end after its last part",
+     .path = "/queue/batch/seal", BODY(KEY_FIELD), .level = BATCHES_LEVEL},
+    {"queue batch cancel", "<key>", TOKEN,
+     "remove the open parts of a batch\nThey count as failed, and the final job follows.",
+     .path = "/queue/batch/cancel", BODY(KEY_FIELD), .level = BATCHES_LEVEL},
+    {"queue batch delete", "<key>", TOKEN,
+     "delete a batch and its list of failures\n"
+     "If it has not ended, its parts stay as plain jobs, and there is no final job.",
+     .path = "/queue/batch/delete", BODY(KEY_FIELD), .level = BATCHES_LEVEL},
+    {"queue batch get", "<key>", TOKEN, "show the state and the counts of a batch",
+     .run = command_queue_batch_get},
+    {"queue batch list", "[prefix]", TOKEN,
+     "list batches with their counts\nENDED is the time since the final job was pushed.",
+     .run = command_queue_batch_list},
+    {"queue batch failures", "<key> [--limit 100]", TOKEN,
+     "list the failed parts of a batch\n"
+     "A batch keeps its first 10,000 failures. The list shortens values and errors.",
+     .run = command_queue_batch_failures},
     {"work", "<queue> [--jobs 1] [--job-timeout 5m] [--burst] [--newline] -- <command>...", TOKEN,
      "run a command for each job of a queue\n"
      "The command finds the value on its stdin, and the rest in $INSI_QUEUE, $INSI_JOB,\n"
-     "$INSI_ATTEMPT and $INSI_HEADERS, which is JSON.\n"
+     "$INSI_ATTEMPT, $INSI_BATCH and $INSI_HEADERS, which is JSON.\n"
      "insic extends the lease, and acknowledges the job if the exit status is 0.\n"
      "Otherwise the job returns after a growing delay, with the end of stderr as its error.\n"
      "insic runs until Ctrl-C or SIGTERM, and then lets running commands finish. A second signal\n"
@@ -321,7 +355,8 @@ const struct insic_command command_table[] = {
      "--job-timeout: end a command that runs this long, and fail its attempt. --timeout limits\n"
      "only requests.\n"
      "--burst: exit when no job is ready and all commands have ended. Delayed jobs stay, also\n"
-     "those that wait for another attempt. insic reports how many jobs stay.\n"
+     "those that wait for another attempt. insic reports how many jobs stay. It waits for jobs\n"
+     "that only a rate limit holds back.\n"
      "--consumer NAME: replaces host and process in the name that 'queue items' "
      "shows.\n" NEWLINE_HELP,
      .run = command_work, .more_flags = "[--consumer NAME]"},

@@ -32,7 +32,7 @@ struct command_field { /* a field of a body, in the order of the arguments */
 #define COMMAND_FIELDS_MAX 8 /* with the NULL at the end */
 
 struct insic_command {
-    const char *name;      /* one word or two: "get", "api add" */
+    const char *name;      /* up to three words: "get", "api add" */
     const char *arguments; /* the usage text: "<key> [offset]" (arguments.h) */
     enum command_needs needs;
     const char *help; /* a line for the overview, then details */
@@ -46,6 +46,7 @@ struct insic_command {
 
     const char *path;                                /* "/set" */
     struct command_field fields[COMMAND_FIELDS_MAX]; /* POST fields; if none: a GET of a key */
+    json_int_t level;                                /* that the call needs; 0: any */
     const char *prints;                              /* a member of the response; NULL: "OK" */
     json_type type;                                  /* its type: JSON_STRING, JSON_INTEGER */
     /* Messages for 404 NOT_FOUND and 409 CONFLICT, with '%' for the first argument. NULL: print the
@@ -63,10 +64,11 @@ const struct insic_command *command_find(char *const *words, unsigned count, uns
 const struct insic_command *command_guess(const struct insic_command *table, const char *first,
                                           const char *second);
 
-/* Prints "Usage: insic set <key> <value>" for one command, or for all with this first word. */
+/* Prints "Usage: insic set <key> <value>" for one command, or for all of a group: "api", or
+ * "queue batch". */
 void command_print_usage(FILE *out, const struct insic_command *command);
-void command_print_group(FILE *out, const char *word);
-bool command_is_group(const char *word);
+void command_print_group(FILE *out, const char *group);
+bool command_is_group(const char *group);
 
 void command_print_help(FILE *out, const struct insic_command *command); /* one command */
 void command_print_overview(FILE *out); /* flags and all commands */
@@ -124,7 +126,9 @@ int command_print_popped(json_t *answer, unsigned how);
  * if the queue does not exist. It reports no errors (struct call has the same refusal). */
 int command_find_queue(struct client *client, const char *key, json_t **refusal, json_t **out);
 
-#define COMMAND_PAUSE_NOTE "the queue is paused; 'insic queue resume' ends the pause"
+/* Reports a pause or a rate limit that holds back the jobs of such a row, which may be NULL.
+ * Returns whether there is one. */
+bool command_report_pause(const json_t *queue);
 
 /* Adds a page of up to limit items to the rows. The call has the rest of the query. *after: where
  * the page begins, and then the next one; NULL: the first page, and then no more. The caller frees
@@ -133,7 +137,7 @@ int command_fetch_page(struct client *client, struct call call, uint64_t limit, 
                        char **after);
 
 /* Adds all items of a list to the rows. The optional argument is a prefix. */
-int command_fetch_list(struct client *client, const char *path, const struct arguments *arguments,
+int command_fetch_list(struct client *client, struct call call, const struct arguments *arguments,
                        json_t *rows);
 
 /* Fetches all items of a list, and prints them as a table (print.h). */
@@ -170,6 +174,10 @@ int command_queue_retry(struct client *client, struct arguments *arguments);
 int command_queue_move(struct client *client, struct arguments *arguments);
 int command_queue_now(struct client *client, struct arguments *arguments);
 int command_queue_remove(struct client *client, struct arguments *arguments);
+int command_queue_batch_new(struct client *client, struct arguments *arguments);
+int command_queue_batch_get(struct client *client, struct arguments *arguments);
+int command_queue_batch_list(struct client *client, struct arguments *arguments);
+int command_queue_batch_failures(struct client *client, struct arguments *arguments);
 int command_work(struct client *client, struct arguments *arguments);
 int command_blob_put(struct client *client, struct arguments *arguments);
 int command_blob_get(struct client *client, struct arguments *arguments);

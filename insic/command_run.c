@@ -10,6 +10,7 @@
 #include "insic/text/print.h"
 
 #define COMMAND_USAGE_BYTES 256
+#define COMMAND_GROUP_BYTES 64
 
 static const struct {
     const char *usage, *help;
@@ -23,13 +24,15 @@ static const struct {
 /* How many words name this command; 0: they name another one. */
 static unsigned command_match(const char *name, char *const *words, unsigned count)
 {
-    const char *space = strchr(name, ' ');
-    size_t first = space ? (size_t)(space - name) : strlen(name);
-    if (count == 0 || strlen(words[0]) != first || memcmp(words[0], name, first) != 0)
-        return 0;
-    if (!space)
-        return 1;
-    return count > 1 && strcmp(words[1], space + 1) == 0 ? 2 : 0;
+    for (unsigned i = 0; i < count; i++) {
+        const size_t len = strcspn(name, " ");
+        if (!slice_equal(slice_text(words[i]), slice_of(name, len)))
+            break;
+        if (name[len] == '\0')
+            return i + 1;
+        name += len + 1;
+    }
+    return 0;
 }
 
 const struct insic_command *command_find(char *const *words, unsigned count, unsigned *out_words)
@@ -42,18 +45,29 @@ const struct insic_command *command_find(char *const *words, unsigned count, uns
     return NULL;
 }
 
-static bool command_is_in_group(const struct insic_command *command, const char *word)
+static bool command_is_in_group(const struct insic_command *command, const char *group)
 {
-    size_t len = strlen(word);
-    return strncmp(command->name, word, len) == 0 && command->name[len] == ' ';
+    size_t len = strlen(group);
+    return strncmp(command->name, group, len) == 0 && command->name[len] == ' ';
 }
 
-bool command_is_group(const char *word)
+bool command_is_group(const char *group)
 {
     for (const struct insic_command *command = command_table; command->name; command++)
-        if (command_is_in_group(command, word))
+        if (command_is_in_group(command, group))
             return true;
     return false;
+}
+
+/* Finds the longest group that the first words name. Returns how many words that takes, or 0. */
+static unsigned command_find_group(char *const *words, unsigned count,
+                                   char out[COMMAND_GROUP_BYTES])
+{
+    snprintf(out, COMMAND_GROUP_BYTES, "%s %s", words[0], count > 1 ? words[1] : "");
+    if (command_is_group(out))
+        return 2;
+    snprintf(out, COMMAND_GROUP_BYTES, "%s", words[0]);
+    return command_is_group(out) ? 1 : 0;
 }
 
 static void command_print_line(FILE *out, const char *begin, const struct insic_command *command)
@@ -68,11 +82,11 @@ void command_print_usage(FILE *out, const struct insic_command *command)
     command_print_line(out, "Usage: ", command);
 }
 
-void command_print_group(FILE *out, const char *word)
+void command_print_group(FILE *out, const char *group)
 {
     const char *begin = "Usage: ";
     for (const struct insic_command *command = command_table; command->name; command++)
-        if (command_is_in_group(command, word)) {
+        if (command_is_in_group(command, group)) {
             command_print_line(out, begin, command);
             begin = "       ";
         }
@@ -131,17 +145,20 @@ void command_print_overview(FILE *out)
 static int command_refuse_words(char *const *words, unsigned count)
 {
     const char *second = count > 1 ? words[1] : "";
-    const struct insic_command *similar = command_guess(command_table, words[0], second);
-    bool is_group = command_is_group(words[0]);
+    char group[COMMAND_GROUP_BYTES];
+    const unsigned group_words = command_find_group(words, count, group);
+    const bool is_group = group_words > 0;
+    const struct insic_command *similar =
+        group_words < 2 ? command_guess(command_table, words[0], second) : NULL;
     if (similar)
         print_error("Error", "unknown command '%s%s%s'; did you mean '%s'?", words[0],
                     is_group ? " " : "", is_group ? second : "", similar->name);
     else if (is_group)
-        print_error("Error", "'%s' needs a subcommand", words[0]);
+        print_error("Error", "'%s' needs a subcommand", group);
     else
         print_error("Error", "unknown command '%s'", words[0]);
     if (is_group)
-        command_print_group(stderr, words[0]);
+        command_print_group(stderr, group);
     else
         print_note("Usage: insic [flags] <command> [arguments]; see 'insic help'");
     return E_USAGE;
@@ -246,14 +263,15 @@ static int command_run_one(const struct options *options, const struct insic_com
 /* "insic help", "insic help api add", "insic api add --help" */
 static int command_help(char *const *words, unsigned count)
 {
+    char group[COMMAND_GROUP_BYTES];
     unsigned used;
     const struct insic_command *command = command_find(words, count, &used);
     if (count == 0)
         command_print_overview(stdout);
     else if (command)
         command_print_help(stdout, command);
-    else if (command_is_group(words[0]))
-        command_print_group(stdout, words[0]);
+    else if (command_find_group(words, count, group) > 0)
+        command_print_group(stdout, group);
     else
         return command_refuse_words(words, count);
     return 0;
@@ -280,10 +298,11 @@ int command_run(const struct options *options)
     const struct insic_command *command = command_find(words, count, &used);
     if (command && command->run == command_lock_list && options->plain_from != UINT_MAX)
         command = command_find(words, 1, &used); /* "lock list -- make" takes the lock "list" */
-    if (command && command_asks_for_help(words + used, count - used))
+    char group[COMMAND_GROUP_BYTES];
+    if (!command)
+        used = command_find_group(words, count, group);
+    if (used > 0 && command_asks_for_help(words + used, count - used))
         return command_help(words, used);
-    if (!command && command_is_group(words[0]) && command_asks_for_help(words + 1, count - 1))
-        return command_help(words, 1);
     if (!command)
         return command_refuse_words(words, count);
     return command_run_one(options, command, used);

@@ -254,15 +254,15 @@ int command_fetch_page(struct client *client, struct call call, uint64_t limit, 
     return error;
 }
 
-int command_fetch_list(struct client *client, const char *path, const struct arguments *arguments,
+int command_fetch_list(struct client *client, struct call call, const struct arguments *arguments,
                        json_t *rows)
 {
     char *query = URL_QUERY("prefix", arguments->count > 0 ? arguments->list[0] : "");
     char *after = NULL;
     int error;
+    call.query = query;
     do {
-        error = command_fetch_page(client, (struct call){.path = path, .query = query},
-                                   LIMIT_SCAN_ITEMS, rows, &after);
+        error = command_fetch_page(client, call, LIMIT_SCAN_ITEMS, rows, &after);
     } while (error == 0 && after);
     free(query);
     return error;
@@ -272,7 +272,7 @@ int command_list(struct client *client, const char *path, const struct arguments
                  const char *const *members, const char *const *titles)
 {
     json_t *rows = json_array();
-    int error = command_fetch_list(client, path, arguments, rows);
+    int error = command_fetch_list(client, (struct call){.path = path}, arguments, rows);
     if (error == 0 && !client->options->json)
         print_table(stdout, rows, members, titles);
     json_decref(rows);

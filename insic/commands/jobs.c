@@ -1,4 +1,4 @@
-/* jobs.c - the commands that list, move and remove the jobs of a queue. */
+/* jobs.c - the commands that list, move and remove jobs. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -88,22 +88,10 @@ static void jobs_describe(json_t *item)
     json_object_set_new(item, "value", json_sprintf("(%s)", size));
 }
 
-static int jobs_print_table(struct client *client, const char *key, const char *state,
-                            const char *order_key, uint64_t limit)
+/* Prints up to `limit` of the jobs that a call lists. */
+static int jobs_print_table(struct client *client, struct call call, uint64_t limit,
+                            const char *const *members, const char *const *titles)
 {
-    static const char *const members[] = {"job",  "attempts", "state",    "priority", "age",
-                                          "due",  "held",     "consumer", "unique",   "order_key",
-                                          "from", "value",    "error",    NULL};
-    static const char *const titles[] = {"JOB",  "ATTEMPTS", "STATE",    "PRIORITY", "AGE",
-                                         "DUE",  "HELD",     "CONSUMER", "UNIQUE",   "ORDER-KEY",
-                                         "FROM", "VALUE",    "ERROR",    NULL};
-    bool is_json = client->options->json;
-    char *query = URL_QUERY("key", key, "state", state, "order_key", order_key, "max_bytes",
-                            is_json ? NULL : JOBS_VALUE_BYTES_MAX);
-    const struct call call = {.path = "/queue/items",
-                              .query = query,
-                              .level = order_key ? QUEUE_INSIGHT_LEVEL : 0,
-                              .needs_strict = order_key != NULL}; /* or it may list all keys */
     json_t *rows = json_array();
     char *after = NULL;
     int error;
@@ -117,15 +105,35 @@ static int jobs_print_table(struct client *client, const char *key, const char *
             json_object_del(item, "headers"); /* the table does not show them */
             jobs_shorten(item, "unique", JOBS_VALUE_WIDTH, false);
             jobs_shorten(item, "order_key", JOBS_VALUE_WIDTH, false);
+            jobs_shorten(item, "batch", JOBS_VALUE_WIDTH, false);
             jobs_shorten_error(item);
         }
     } while (error == 0 && after && json_array_size(rows) < limit && !print_failed());
-    if (error == 0 && !is_json)
+    if (error == 0 && !client->options->json)
         print_table_sparse(stdout, rows, members, titles, JOBS_FIXED_COLUMNS, "-");
     if (after && json_array_size(rows) >= limit)
         print_error("Note", "more jobs follow; --limit shows more than %" PRIu64, limit);
     json_decref(rows);
     free(after);
+    return error;
+}
+
+static int jobs_print_list(struct client *client, const char *key, const char *state,
+                           const char *order_key, uint64_t limit)
+{
+    static const char *const members[] = {"job",   "attempts", "state",    "priority", "age",
+                                          "due",   "held",     "consumer", "unique",   "order_key",
+                                          "batch", "from",     "value",    "error",    NULL};
+    static const char *const titles[] = {"JOB",   "ATTEMPTS", "STATE",    "PRIORITY", "AGE",
+                                         "DUE",   "HELD",     "CONSUMER", "UNIQUE",   "ORDER-KEY",
+                                         "BATCH", "FROM",     "VALUE",    "ERROR",    NULL};
+    char *query = URL_QUERY("key", key, "state", state, "order_key", order_key, "max_bytes",
+                            client->options->json ? NULL : JOBS_VALUE_BYTES_MAX);
+    const struct call call = {.path = "/queue/items",
+                              .query = query,
+                              .level = order_key ? QUEUE_INSIGHT_LEVEL : 0,
+                              .needs_strict = order_key != NULL}; /* or it may list all keys */
+    int error = jobs_print_table(client, call, limit, members, titles);
     free(query);
     return error;
 }
@@ -148,9 +156,9 @@ static void jobs_print_text(struct slice text)
 
 static void jobs_print_members(json_t *item)
 {
-    static const char *const members[] = {"job",  "state",   "attempts", "priority", "age",
-                                          "due",  "held",    "consumer", "unique",   "order_key",
-                                          "from", "headers", "value",    "error",    NULL};
+    static const char *const members[] = {
+        "job",    "state",     "attempts", "priority", "age",     "due",   "held",  "consumer",
+        "unique", "order_key", "batch",    "from",     "headers", "value", "error", NULL};
     jobs_describe(item);
     if (json_object_get(item, "headers")) {
         char *headers = job_headers_text(item);
@@ -197,31 +205,54 @@ static int jobs_print_one(struct client *client, const char *key, const char *jo
     return error;
 }
 
+static int jobs_take_limit(const struct arguments *arguments, uint64_t *out)
+{
+    json_t *number;
+    int error = arguments_flag_number(arguments, "--limit", &number);
+    *out = number ? (uint64_t)json_integer_value(number) : JOBS_LIMIT_DEFAULT;
+    json_decref(number);
+    if (*out > 0)
+        return error;
+    print_error("Error", "--limit must be at least 1");
+    return E_USAGE;
+}
+
 int command_queue_items(struct client *client, struct arguments *arguments)
 {
     const char *key = arguments->list[0], *state = arguments_flag(arguments, "--state");
     bool raw = arguments_flag(arguments, "--raw"), has_job = arguments->count > 1;
     const char *order_key = arguments_flag(arguments, "--order-key"), *wrong = NULL;
-    json_t *number;
+    uint64_t limit;
     if (arguments_refuse_flags(arguments, "queue items", 1, arguments->count) != 0 ||
-        arguments_flag_number(arguments, "--limit", &number) != 0)
+        jobs_take_limit(arguments, &limit) != 0)
         return E_USAGE;
-    json_int_t limit = number ? json_integer_value(number) : JOBS_LIMIT_DEFAULT;
-    if (has_job && (state || number || order_key))
+    if (has_job && (state || order_key || arguments_flag(arguments, "--limit")))
         wrong = "--state, --order-key and --limit are for a list, not for one job";
     else if (order_key && !*order_key)
         wrong = "--order-key must not be empty";
     else if (raw && !has_job)
         wrong = "--raw needs a job";
-    else if (limit == 0)
-        wrong = "--limit must be at least 1";
-    json_decref(number);
     if (wrong) {
         print_error("Error", "%s", wrong);
         return E_USAGE;
     }
     return has_job ? jobs_print_one(client, key, arguments->list[1], raw)
-                   : jobs_print_table(client, key, state, order_key, (uint64_t)limit);
+                   : jobs_print_list(client, key, state, order_key, limit);
+}
+
+int command_queue_batch_failures(struct client *client, struct arguments *arguments)
+{
+    static const char *const members[] = {"job", "value", "error", NULL};
+    static const char *const titles[] = {"JOB", "VALUE", "ERROR", NULL};
+    uint64_t limit;
+    if (jobs_take_limit(arguments, &limit) != 0)
+        return E_USAGE;
+    char *query = URL_QUERY("key", arguments->list[0]);
+    const struct call call = {
+        .path = "/queue/batch/failures", .query = query, .level = BATCHES_LEVEL};
+    int error = jobs_print_table(client, call, limit, members, titles);
+    free(query);
+    return error;
 }
 
 /* ---- move, retry, now, remove ---- */

@@ -284,7 +284,7 @@ int command_lock_list(struct client *client, struct arguments *arguments)
     static const char *const members[] = {"key", "waiting", "fence", "ttl", "owner", NULL};
     static const char *const titles[] = {"KEY", "WAITING", "FENCE", "TTL", "OWNER", NULL};
     json_t *locks = json_array(), *rows = json_array();
-    int error = command_fetch_list(client, "/lock/list", arguments, locks);
+    int error = command_fetch_list(client, (struct call){.path = "/lock/list"}, arguments, locks);
     for (size_t i = 0; i < json_array_size(locks); i++)
         lock_add_rows(rows, json_array_get(locks, i));
     if (error == 0 && !client->options->json)

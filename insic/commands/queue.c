@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/check.h"
 #include "base/config/config.h"
 #include "base/error.h"
@@ -86,14 +87,36 @@ int command_find_queue(struct client *client, const char *key, json_t **refusal,
     return error;
 }
 
+/* Rounds up, because "0s" would say that the wait is over. */
+static void queue_print_resumes_in(char out[AMOUNT_BYTES], const json_t *queue)
+{
+    const double seconds = json_number_value(json_object_get(queue, "resumes_in"));
+    amount_print_duration(out,
+                          seconds > 0 && seconds < UINT32_MAX ? (uint64_t)(seconds + 0.9999) : 0);
+}
+
+bool command_report_pause(const json_t *queue)
+{
+    char left[AMOUNT_BYTES];
+    queue_print_resumes_in(left, queue);
+    if (json_is_true(json_object_get(queue, "paused")))
+        print_error("Note", "the queue is paused; 'insic queue resume' ends the pause");
+    else if (json_object_get(queue, "resumes_in"))
+        print_error("Note", "the queue %s; the next job may start in %s",
+                    json_object_get(queue, "pause_for") ? "is paused" : "is at its rate limit",
+                    left);
+    else
+        return false;
+    return true;
+}
+
 /* After a pop or a peek that found nothing. It reports no errors, because the token may lack the
  * right to read. */
 static void queue_report_pause(struct client *client, const char *key)
 {
     json_t *queue = NULL, *refusal = NULL;
     (void)command_find_queue(client, key, &refusal, &queue);
-    if (json_is_true(json_object_get(queue, "paused")))
-        print_error("Note", COMMAND_PAUSE_NOTE);
+    (void)command_report_pause(queue);
     json_decref(queue);
     json_decref(refusal);
 }
@@ -161,6 +184,27 @@ static int queue_add_no_dead(const struct arguments *arguments, struct call *cal
     return error != 0 ? error : queue_refuse_both(arguments, "--max-attempts", "--no-dead");
 }
 
+static int queue_add_rate(const struct arguments *arguments, struct call *call)
+{
+    const char *wrong = NULL;
+    int error = queue_add_number(arguments, "--rate-limit", call->body, "rate_limit");
+    error =
+        error != 0 ? error : command_add_duration(arguments, "--rate-per", call->body, "rate_per");
+    const json_t *limit = json_object_get(call->body, "rate_limit");
+    const json_t *per = json_object_get(call->body, "rate_per");
+    if (error != 0 || (!limit && !per))
+        return error;
+    if (!limit)
+        wrong = "--rate-per needs --rate-limit, the number of jobs in that time";
+    else if (json_integer_value(limit) > 0 && json_number_value(per) <= 0)
+        wrong = "--rate-limit needs --rate-per, a duration such as 1s or 5m";
+    if (wrong)
+        print_error("Error", "%s", wrong);
+    call->level = RATE_LIMIT_LEVEL;
+    call->needs_strict = true;
+    return wrong ? E_USAGE : 0;
+}
+
 int command_queue_new(struct client *client, struct arguments *arguments)
 {
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
@@ -179,6 +223,7 @@ int command_queue_new(struct client *client, struct arguments *arguments)
     error = error != 0 ? error : queue_add_concurrency(arguments, &call);
     error = error != 0 ? error : queue_add_bounds(arguments, &call);
     error = error != 0 ? error : queue_add_no_dead(arguments, &call);
+    error = error != 0 ? error : queue_add_rate(arguments, &call);
     error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
     if (error != 0) {
         json_decref(body);
@@ -209,7 +254,18 @@ static int queue_set_paused(struct client *client, const char *key, bool is_paus
 
 int command_queue_pause(struct client *client, struct arguments *arguments)
 {
-    return queue_set_paused(client, arguments->list[0], true);
+    uint64_t ms = 0;
+    if (arguments_flag_duration(arguments, "--for", 1, LIMIT_QUEUE_RATE_MS, "from 1ms to 744h",
+                                &ms) != 0)
+        return E_USAGE;
+    if (ms == 0)
+        return queue_set_paused(client, arguments->list[0], true);
+    const struct call call = {.path = "/queue/new",
+                              .body = json_pack("{s:s, s:o, s:b}", "key", arguments->list[0],
+                                                "pause_for", command_seconds(ms), "create", false),
+                              .level = RATE_LIMIT_LEVEL,
+                              .needs_strict = true};
+    return client_call_ok(client, &call);
 }
 
 int command_queue_resume(struct client *client, struct arguments *arguments)
@@ -224,6 +280,22 @@ static void queue_print_job(const json_t *item)
 {
     const char *job = json_string_value(json_object_get(item, "job"));
     print_printable(stdout, slice_text(job ? job : "-"));
+}
+
+/* The server takes "" for no batch, so an unset shell variable would add a plain job. */
+static int queue_add_batch(const struct arguments *arguments, struct call *call)
+{
+    const char *batch = arguments_flag(arguments, "--batch");
+    if (!batch)
+        return 0;
+    if (!*batch) {
+        print_error("Error", "--batch must not be empty");
+        return E_USAGE;
+    }
+    json_object_set_new(call->body, "batch", json_string(batch));
+    call->level = BATCHES_LEVEL;
+    call->needs_strict = true;
+    return queue_refuse_both(arguments, "--batch", "--unique");
 }
 
 int command_queue_push(struct client *client, struct arguments *arguments)
@@ -250,6 +322,7 @@ int command_queue_push(struct client *client, struct arguments *arguments)
     error = error != 0 ? error : job_headers_take(arguments, &call, &headers);
     if (headers)
         json_object_set_new(body, "headers", headers);
+    error = error != 0 ? error : queue_add_batch(arguments, &call);
     error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
     if (error != 0) {
         json_decref(call.conditions);
@@ -471,10 +544,32 @@ static void queue_describe_optional(json_t *row, const char *member)
         json_object_del(row, member);
 }
 
+/* Like command_describe_seconds, but it keeps a fraction. */
+static void queue_describe_exactly(json_t *row, const char *member)
+{
+    const double seconds = json_number_value(json_object_get(row, member));
+    if (seconds > 0 && seconds < UINT32_MAX && seconds > (uint32_t)seconds)
+        json_object_set_new(row, member, json_sprintf("%.0fms", seconds * 1000));
+    else
+        command_describe_seconds(row, member);
+}
+
+static void queue_describe_rate(json_t *row)
+{
+    char left[AMOUNT_BYTES];
+    queue_print_resumes_in(left, row);
+    if (json_object_get(row, "resumes_in"))
+        json_object_set_new(row, "resumes_in", json_string(left));
+    queue_describe_exactly(row, "rate_per");
+    const char *per = json_string_value(json_object_get(row, "rate_per"));
+    const json_int_t limit = json_integer_value(json_object_get(row, "rate_limit"));
+    if (per)
+        json_object_set_new(row, "rate", json_sprintf("%" JSON_INTEGER_FORMAT "/%s", limit, per));
+}
+
 /* Turns the members of a row into text, and removes those without information. */
 static void queue_describe(json_t *row)
 {
-    double lease = json_number_value(json_object_get(row, "lease"));
     if (json_integer_value(json_object_get(row, "length")) == 0)
         json_object_del(row, "oldest");
     if (json_integer_value(json_object_get(row, "blocked")) == 0)
@@ -482,9 +577,8 @@ static void queue_describe(json_t *row)
     command_describe_seconds(row, "oldest");
     command_describe_seconds(row, "oldest_blocked");
     command_describe_seconds(row, "expire_after");
-    command_describe_seconds(row, "lease");
-    if (lease > 0 && lease < UINT32_MAX && lease > (uint32_t)lease)
-        json_object_set_new(row, "lease", json_sprintf("%.0fms", lease * 1000));
+    queue_describe_exactly(row, "lease");
+    queue_describe_rate(row);
     queue_describe_optional(row, "blocked");
     queue_describe_optional(row, "max_attempts");
     queue_describe_optional(row, "max_leased");
@@ -502,21 +596,19 @@ static void queue_describe(json_t *row)
 int command_queue_list(struct client *client, struct arguments *arguments)
 {
     static const char *const members[] = {
-        "key",          "length",    "leased",         "delayed",
-        "blocked",      "oldest",    "oldest_blocked", "lease",
-        "max_attempts", "dead",      "max_leased",     "max_length",
-        "expire_after", "discarded", "paused",         "order_by_topic",
-        "completed",    "failed",    "last_completed", "waiting",
-        "topics",       NULL};
+        "key",          "length",     "leased",         "delayed",
+        "blocked",      "oldest",     "oldest_blocked", "lease",
+        "max_attempts", "dead",       "max_leased",     "max_length",
+        "expire_after", "discarded",  "paused",         "order_by_topic",
+        "completed",    "failed",     "last_completed", "waiting",
+        "rate",         "resumes_in", "topics",         NULL};
     static const char *const titles[] = {
-        "QUEUE",        "LENGTH",    "LEASED",         "DELAYED",
-        "BLOCKED",      "OLDEST",    "OLDEST-BLOCKED", "LEASE",
-        "MAX-ATTEMPTS", "DEAD",      "MAX-LEASED",     "MAX-LENGTH",
-        "EXPIRE-AFTER", "DISCARDED", "PAUSED",         "ORDER-BY-TOPIC",
-        "COMPLETED",    "FAILED",    "LAST-COMPLETED", "WAITING",
-        "TOPICS",       NULL};
+        "QUEUE",          "LENGTH",    "LEASED",       "DELAYED",        "BLOCKED",    "OLDEST",
+        "OLDEST-BLOCKED", "LEASE",     "MAX-ATTEMPTS", "DEAD",           "MAX-LEASED", "MAX-LENGTH",
+        "EXPIRE-AFTER",   "DISCARDED", "PAUSED",       "ORDER-BY-TOPIC", "COMPLETED",  "FAILED",
+        "LAST-COMPLETED", "WAITING",   "RATE-LIMIT",   "RESUMES-IN",     "TOPICS",     NULL};
     json_t *rows = json_array();
-    int error = command_fetch_list(client, "/queue/list", arguments, rows);
+    int error = command_fetch_list(client, (struct call){.path = "/queue/list"}, arguments, rows);
     for (size_t i = 0; i < json_array_size(rows); i++)
         queue_describe(json_array_get(rows, i));
     if (error == 0 && !client->options->json)

@@ -90,7 +90,15 @@ static json_int_t transaction_level(struct slice body)
                  {"/queue/push", "headers", HEADERS_LEVEL},
                  {"/events", "headers", HEADERS_LEVEL},
                  {"/queue/push", "expiry_delay", EXPIRY_DELAY_LEVEL},
-                 {"/queue/remove", "completed", QUEUE_COUNTERS_LEVEL}};
+                 {"/queue/remove", "completed", QUEUE_COUNTERS_LEVEL},
+                 {"/queue/new", "rate_limit", RATE_LIMIT_LEVEL},
+                 {"/queue/new", "rate_per", RATE_LIMIT_LEVEL},
+                 {"/queue/new", "pause_for", RATE_LIMIT_LEVEL},
+                 {"/queue/push", "batch", BATCHES_LEVEL},
+                 {"/queue/batch/new", "key", BATCHES_LEVEL},
+                 {"/queue/batch/seal", "key", BATCHES_LEVEL},
+                 {"/queue/batch/cancel", "key", BATCHES_LEVEL},
+                 {"/queue/batch/delete", "key", BATCHES_LEVEL}};
     struct slice calls, call = {0}, value;
     json_int_t level = 0;
     CHECK(json_text_member(body, "do", &calls));

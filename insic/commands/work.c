@@ -31,6 +31,7 @@
 /* After a signal, time for the response to a pop. A job that is on its way when insic closes the
  * connection has to wait for the end of its lease. */
 #define WORK_GRACE_MS 500
+#define WORK_TURN_MS 1000 /* a burst waits this long for a rate limit, and then checks again */
 #define WORK_PAUSE_MS 200 /* after a call that failed */
 #define WORK_PAUSE_MAX_MS 2000
 #define WORK_REFUSAL_MS 60000 /* an ack that a proxy refuses is repeated for at least this long */
@@ -61,6 +62,7 @@ struct work { /* one slot */
     struct work_pool *pool;
     uint64_t run_until_ms;      /* boot time at which the command exceeds --job-timeout */
     uint64_t settings_until_ms; /* boot time until which the lease counts as that of the queue */
+    bool is_limited;            /* the last empty pop was due to a rate limit */
     struct lease lease;
 
     /* results of the thread that takes a job */
@@ -158,7 +160,9 @@ static int work_pop(struct work *work, json_t **refusal)
         return error;
     uint64_t sent_ms = clock_boot_ms(), ttl_ms = work->lease.ttl_ms;
     /* Idle consumers end their waits at whole seconds, so that their log entries share a sync. */
-    uint64_t wait_ms = work->is_burst ? 0 : WORK_WAIT_MS - clock_wall_ms() % 1000;
+    uint64_t wait_ms = WORK_WAIT_MS - clock_wall_ms() % 1000;
+    if (work->is_burst)
+        wait_ms = work->is_limited ? WORK_TURN_MS : 0;
     const struct call call = {
         .path = "/queue/pop",
         .body = json_pack("{s:s, s:s, s:o, s:o}", "key", work->queue, "consumer", work->consumer,
@@ -170,6 +174,9 @@ static int work_pop(struct work *work, json_t **refusal)
     error = client_call(work->client, &call, &work->job);
     if (client_refusal_is(*refusal, "QUEUE_NOT_FOUND"))
         work->settings_until_ms = 0;
+    const char *reason = json_string_value(json_object_get(*refusal, "reason"));
+    if (error != 0)
+        work->is_limited = reason && strcmp(reason, "rate_limit") == 0;
     if (error == 0)
         lease_begin(&work->lease, sent_ms,
                     json_pack("{s:s, s:s?, s:o}", "key", work->queue, "id", work_text(work, "id"),
@@ -192,9 +199,7 @@ static void work_report_rest(const struct work *work)
                     "jobs stay: %" JSON_INTEGER_FORMAT " ready, %" JSON_INTEGER_FORMAT
                     " leased, %" JSON_INTEGER_FORMAT " delayed, %" JSON_INTEGER_FORMAT " blocked",
                     ready, leased, delayed, blocked);
-    if (json_is_true(json_object_get(queue, "paused")))
-        print_error("Note", COMMAND_PAUSE_NOTE);
-    else if (ready > 0 && max_leased > 0 && leased >= max_leased)
+    if (!command_report_pause(queue) && ready > 0 && max_leased > 0 && leased >= max_leased)
         print_error("Note", "other consumers hold all the jobs that --max-leased allows");
     json_decref(queue);
     json_decref(refusal);
@@ -230,7 +235,7 @@ static int work_await_job(struct work *work)
             work_report_success(work);
         if (!continues)
             return error;
-        if (work->is_burst && !has_failed) {
+        if (work->is_burst && !has_failed && !work->is_limited) {
             if (!work_rest(work, ++failures))
                 break;
             continue;
@@ -425,11 +430,12 @@ static int work_take(struct work *work)
 static void work_set_variables(const struct work *work)
 {
     char attempt[WORK_TEXT_BYTES];
-    const char *job = work_text(work, "job");
+    const char *job = work_text(work, "job"), *batch = work_text(work, "batch");
     snprintf(attempt, sizeof(attempt), "%" JSON_INTEGER_FORMAT,
              json_integer_value(json_object_get(work->job, "attempt")));
     CHECK(setenv("INSI_QUEUE", work->queue, 1) == 0 && setenv("INSI_ATTEMPT", attempt, 1) == 0);
     CHECK(setenv("INSI_JOB", job ? job : "", 1) == 0);
+    CHECK(setenv("INSI_BATCH", batch ? batch : "", 1) == 0);
     char *headers = job_headers_text(work->job);
     CHECK(setenv("INSI_HEADERS", headers, 1) == 0);
     free(headers);

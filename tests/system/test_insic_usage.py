@@ -257,7 +257,9 @@ COMMANDS = {
     "queue now": "queue now <key> <job>...",
     "queue remove": "queue remove <key> <job>...",
     "queue purge": "queue purge <key>",
-    "queue pause": "queue pause <key>",
+    "queue pause": "queue pause <key> [--for 30s]",
+    "queue batch new": "queue batch new <key> <then> [--seal-after 1h] [--follow-up]",
+    "queue batch failures": "queue batch failures <key> [--limit 100]",
     "queue resume": "queue resume <key>",
     "work": "work <queue> [--jobs 1] [--job-timeout 5m] [--burst] [--newline] -- <command>...",
     "queue list": "queue list [prefix]",
@@ -317,6 +319,15 @@ def test_help_of_half_a_command(insic):
     for how in (["help", "api"], ["api", "--help"]):
         run = insic(*how)
         assert run.status == 0 and run.text.startswith(f"Usage: insic {API_ADD}\n")
+
+
+def test_a_group_of_two_words_shows_only_its_commands(insic):
+    usage = insic("help", "queue", "batch").text
+    assert usage == insic("queue", "batch", "--help").text
+    assert usage.count("\n") == usage.count(" insic queue batch ") == 7
+    for words in [], ["sael", "b"]:
+        run = insic("queue", "batch", *words)
+        assert (run.status, run.error) == (2, f"Error: 'queue batch' needs a subcommand\n{usage}")
 
 
 def test_version(insic):

@@ -162,6 +162,8 @@ def test_the_shell_completes_what_the_help_lists(tmp_path):
     assert complete(tmp_path, "insic", "--root", "--target", "node0", "queue", "p") == [
         *("pause", "peek", "pop", "purge", "push")
     ]
+    assert complete(tmp_path, "insic", "queue", "batch", "s") == ["seal"]
+    assert complete(tmp_path, "insic", "queue", "batch", "new", "b", "--se") == ["--seal-after"]
     assert complete(tmp_path, "insic", "queue", "pop", "--le") == ["--lease"]
     assert complete(tmp_path, "insic", "queue", "new", "--top") == ["--topic"]
     assert complete(tmp_path, "insic", "cache", "set", "--if") == ["--if-absent", "--if-value"]
@@ -176,4 +178,5 @@ def test_the_shell_completes_what_the_help_lists(tmp_path):
     assert complete(tmp_path, "insid", "--as", "node0", "--found") == ["--found", "--found-anew"]
     assert complete(tmp_path, "insid", "--as", "node0", "--d") == ["--diagnose"]
     assert complete(tmp_path, "insid", "ctl", "status", "--") == ["--as"]
-    assert ".SS queue pop\n" in (tmp_path / "share/man/man1/insic.1").read_text("utf-8")
+    manual = (tmp_path / "share/man/man1/insic.1").read_text("utf-8")
+    assert ".SS queue pop\n" in manual and ".SS queue batch seal\n" in manual

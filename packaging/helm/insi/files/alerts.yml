@@ -176,6 +176,7 @@ groups:
             unless ignoring (state) resets(insi_queue_items{state="ready"}[10m]) > 0
             unless delta(insi_queue_oldest_seconds[10m]) < 540
             unless max_over_time(insi_queue_paused[10m]) == 1
+            unless max_over_time(insi_queue_resumes_in_seconds[10m]) > 0
           )
           unless on (job, cluster, namespace, service, scope, queue) label_replace(
             max by (job, cluster, namespace, service, scope, dead) (insi_queue_dead_letters),
@@ -260,6 +261,25 @@ groups:
           description: >-
             It has expire_after, and no dead-letter queue. Its scope is {{ $labels.scope }}. See
             "Jobs expire and are deleted" in docs/operations/runbook.md.
+
+      - alert: InsiBatchNotDeleted
+        expr: >-
+          max by (job, cluster, namespace, service, scope) (
+            insi_batch_oldest_ended_seconds > 86400
+            and on (job, cluster, namespace, service, instance) (
+              insi_raft_is_leader == 1
+              or insi_raft_has_leader == 1
+                unless on (job, cluster, namespace, service) insi_raft_is_leader == 1
+            )
+          )
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-batch-was-not-deleted
+          summary: "A batch of INSI ended {{ $value | humanizeDuration }} ago, and still exists"
+          description: >-
+            Its final job may not have run. Its scope is {{ $labels.scope }}. See
+            "A batch was not deleted" in docs/operations/runbook.md.
 
       - alert: InsiSubscribersAtLimit
         expr: >-

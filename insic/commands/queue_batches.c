@@ -1,0 +1,64 @@
+/* queue_batches.c - begins batches of jobs, and shows their counts. */
+#include <stdlib.h>
+
+#include "base/error.h"
+#include "base/version.h"
+#include "insic/command.h"
+#include "insic/net/url.h"
+#include "insic/text/print.h"
+
+int command_queue_batch_new(struct client *client, struct arguments *arguments)
+{
+    const char *key = arguments->list[0], *then = arguments->list[1];
+    if (arguments_refuse_flags(arguments, "queue batch new", 1, arguments->count) != 0)
+        return E_USAGE;
+    struct call call = {.path = "/queue/batch/new",
+                        .body = json_pack("{s:s, s:s}", "key", key, "then", then),
+                        .level = BATCHES_LEVEL};
+    int error = command_add_duration(arguments, "--seal-after", call.body, "seal_after");
+    error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
+    if (error == 0)
+        return client_call_ok(client, &call);
+    json_decref(call.body);
+    return error;
+}
+
+int command_queue_batch_get(struct client *client, struct arguments *arguments)
+{
+    static const char *const members[] = {"state",  "ended", "open", "succeeded",
+                                          "failed", "then",  NULL};
+    char *query = URL_QUERY("key", arguments->list[0]);
+    const struct call call = {.path = "/queue/batch/get", .query = query, .level = BATCHES_LEVEL};
+    json_t *batch = NULL;
+    int error = client_call(client, &call, &batch);
+    if (error == 0 && !json_is_string(json_object_get(batch, "state")))
+        error = client_refuse_answer();
+    for (size_t i = 0; error == 0 && !client->options->json && members[i]; i++) {
+        const json_t *value = json_object_get(batch, members[i]);
+        if (!value) /* `then`, if it is outside the token's prefix */
+            continue;
+        printf("%s: ", members[i]);
+        print_json_name(stdout, value);
+        putchar('\n');
+    }
+    json_decref(batch);
+    free(query);
+    return error;
+}
+
+int command_queue_batch_list(struct client *client, struct arguments *arguments)
+{
+    static const char *const members[] = {"key",    "state",     "open", "succeeded",
+                                          "failed", "ended_ago", "then", NULL};
+    static const char *const titles[] = {"BATCH",  "STATE", "OPEN", "SUCCEEDED",
+                                         "FAILED", "ENDED", "THEN", NULL};
+    const struct call call = {.path = "/queue/batch/list", .level = BATCHES_LEVEL};
+    json_t *rows = json_array();
+    int error = command_fetch_list(client, call, arguments, rows);
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        command_describe_seconds(json_array_get(rows, i), "ended_ago");
+    if (error == 0 && !client->options->json)
+        print_table_sparse(stdout, rows, members, titles, SIZE_MAX, "-");
+    json_decref(rows);
+    return error;
+}
