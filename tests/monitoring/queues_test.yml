@@ -218,3 +218,70 @@ tests:
                 It has expire_after, and no dead-letter queue. Its scope is s. See
                 "Jobs expire and are deleted" in docs/operations/runbook.md.
       - {eval_time: 35m, alertname: InsiJobsDiscarded, exp_alerts: []}
+
+  # Each queue has a backlog, and no lease at any scrape. "spaced" gets a job every 15 minutes.
+  # "deserted" may deliver again from minute 15 on, as may "rested" after a pause_for, but nobody
+  # comes. "unused" has never reached its limit.
+  - interval: 1m
+    input_series:
+      - {series: 'insi_raft_is_leader{job="insi",instance="a"}', values: "1x30"}
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="a",scope="s",queue="spaced"}'
+        values: "3600+60x30"
+      - series: 'insi_queue_resumes_in_seconds{job="insi",instance="a",scope="s",queue="spaced"}'
+        values: "840-60x14 840-60x14 840"
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="a",scope="s",queue="deserted"}'
+        values: "3600+60x30"
+      - series: 'insi_queue_resumes_in_seconds{job="insi",instance="a",scope="s",queue="deserted"}'
+        values: "900-60x14 0x15"
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="a",scope="s",queue="rested"}'
+        values: "3600+60x30"
+      - series: 'insi_queue_resumes_in_seconds{job="insi",instance="a",scope="s",queue="rested"}'
+        values: "900-60x14 0 stale"
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="a",scope="s",queue="unused"}'
+        values: "0+60x30"
+      - series: 'insi_queue_resumes_in_seconds{job="insi",instance="a",scope="s",queue="unused"}'
+        values: "0x30"
+    promql_expr_test:
+      - expr: count by (queue) (ALERTS{alertname="InsiQueueStalled",alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{queue="deserted"}', value: 1}
+          - {labels: '{queue="rested"}', value: 1}
+          - {labels: '{queue="unused"}', value: 1}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: InsiQueueStalled
+        exp_alerts:
+          - exp_labels: {severity: warning, job: insi, scope: s, queue: unused}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#nobody-works-on-a-queue
+              summary: Nobody works on the queue unused of INSI
+              description: >-
+                Its first item has waited for 20m 0s. Its scope is s. See "Nobody works on a queue"
+                in docs/operations/runbook.md.
+
+  # A batch of the scope s is deleted after 26 hours. Node b is behind, and still shows one of t.
+  - interval: 1m
+    input_series:
+      - {series: 'insi_raft_is_leader{job="insi",instance="a"}', values: "1x190"}
+      - {series: 'insi_raft_is_leader{job="insi",instance="b"}', values: "0x190"}
+      - {series: 'insi_raft_has_leader{job="insi",instance="b"}', values: "1x190"}
+      - series: 'insi_batch_oldest_ended_seconds{job="insi",instance="a",scope="s"}'
+        values: "82800+60x179 stale"
+      - series: 'insi_batch_oldest_ended_seconds{job="insi",instance="a",scope="t"}'
+        values: "0x190"
+      - series: 'insi_batch_oldest_ended_seconds{job="insi",instance="b",scope="t"}'
+        values: "82800+60x190"
+    alert_rule_test:
+      - {eval_time: 60m, alertname: InsiBatchNotDeleted, exp_alerts: []}
+      - eval_time: 120m
+        alertname: InsiBatchNotDeleted
+        exp_alerts:
+          - exp_labels: {severity: warning, job: insi, scope: s}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-batch-was-not-deleted
+              summary: A batch of INSI ended 1d 1h 0m 0s ago, and still exists
+              description: >-
+                Its final job may not have run. Its scope is s. See "A batch was not deleted" in
+                docs/operations/runbook.md.
+      - {eval_time: 181m, alertname: InsiBatchNotDeleted, exp_alerts: []}

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 import yaml
 
-from harness import binaries, prometheus
+from harness import batches, binaries, prometheus
 from harness.archives import Archive
 from harness.certificates import Authority
 from harness.client import expect
@@ -102,7 +102,8 @@ def test_dashboard_and_alerts_find_their_metrics(make_cluster, tmp_path):
     expect(root.get_path("/admin/backup"), 200)
     Archive(cluster, tmp_path / "archive").catch_up()
     expect(root.queue_new("jobs", dead="jobs.dead"), 200)
-    expect(root.queue_new("texts", expire_after=600), 200)
+    expect(root.queue_new("texts", expire_after=600, rate_limit=10, rate_per=60), 200)
+    batches.begin(root, "import")
     root.close()
     targets = [f"127.0.0.1:{port}" for port in ports]
     with prometheus.Prometheus(tmp_path, cluster.ports.take(), targets, ALERTS, "ab") as server:
