@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness import binaries
+from harness import batches, binaries
 from harness.certificates import Authority
 from harness.client import expect
 from harness.console import PHONE, Console, Relay
@@ -20,7 +20,7 @@ from harness.wait import until
 
 FILES = pathlib.Path(binaries.SOURCE, "procs/gateway/console")
 MARKUP = "<img src=x onerror=alert(1)>&amp; +%2F#?é"
-DATA_VIEWS = ["Values", "Cache", "Counters", "Locks", "Queues", "Blobs"]
+DATA_VIEWS = ["Values", "Cache", "Counters", "Locks", "Queues", "Batches", "Blobs"]
 PNG = base64.b64decode(  # 3 by 2 pixels
     "iVBORw0KGgoAAAANSUhEUgAAAAMAAAACAQAAAAC1D1u3AAAADElEQVR4nGNgYGAAAAAEAAH2FzhVAAAAAElFTkSuQmCC"
 )
@@ -788,7 +788,7 @@ def test_a_queue_shows_whether_it_is_working(console, api, token):
     expect(api.queue_new("mail", lease=600), 200)
     console.sign_in(token)
     console.go("Queues")
-    console.wait_row(**{"Last completed": "–", "Waiting workers": "0"})
+    console.wait_row(**{"Last completed": "–", "Workers": "none"})
     console.wait(lambda: works(lambda: len(console.texts("td :is(.good, .bad)")) == 2), "rates")
     assert console.column("Last completed")[0].endswith(" ago")
     console.click("mail")
@@ -1251,6 +1251,7 @@ def test_long_markup_stays_text_and_fits_a_phone(console, api, token):
     ):
         expect(answer, 200)
     [job] = fail_jobs(api, text, [text])
+    batches.begin(api, text)
     console.use_screen(PHONE, "dark")
     console.sign_in(token)
 

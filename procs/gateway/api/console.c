@@ -13,6 +13,7 @@
     X(icon, svg, "image/svg+xml")                                                                  \
     X(style, css, "text/css; charset=utf-8")                                                       \
     X(api_keys, js, CONSOLE_SCRIPT)                                                                \
+    X(batches, js, CONSOLE_SCRIPT)                                                                 \
     X(blobs, js, CONSOLE_SCRIPT)                                                                   \
     X(chart, js, CONSOLE_SCRIPT)                                                                   \
     X(client, js, CONSOLE_SCRIPT)                                                                  \

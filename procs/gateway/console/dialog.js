@@ -20,6 +20,7 @@ import { refresh } from "./view.js";
  * @property {string} title
  * @property {Child[]} body what it will do, and its fields
  * @property {string} verb on the button that does it
+ * @property {string} [refusal] on the other button, where “Cancel” would be ambiguous
  * @property {boolean} [destroys]
  * @property {(tools: Tools) => Promise<string>} run returns a sentence about what it has done
  */
@@ -92,9 +93,9 @@ export function show(context, title, body, warning = "") {
  * Returns the dialog of an action, not yet open, and the function that runs the action.
  * @param {Context} context @param {Action} action @param {() => void} [onDone]
  */
-function prepare(context, { title, body, verb, destroys, run }, onDone) {
+function prepare(context, { title, body, verb, refusal = "Cancel", destroys, run }, onDone) {
   const status = html("span", { class: "muted", role: "status" });
-  const cancel = button("Cancel", () => dialog.close());
+  const cancel = button(refusal, () => dialog.close());
   const confirm = html("button", { class: destroys ? "primary danger" : "primary" }, verb);
   /** @type {Dialog} */
   const dialog = new Dialog(context, title, body, buttons(status, cancel, confirm));

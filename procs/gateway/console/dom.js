@@ -3,7 +3,11 @@
 import { NONE, visible } from "./format.js";
 
 /** @typedef {Node | string} Child */
-/** @typedef {"id" | "date" | "number" | "wide" | "actions"} ColumnKind */
+
+/**
+ * A phone omits a cell that has nothing, and a count that is 0.
+ * @typedef {"id" | "date" | "label" | "number" | "number count" | "wide" | "actions"} ColumnKind
+ */
 
 /**
  * @template Row
@@ -151,7 +155,8 @@ export function table(rows, columns, identify) {
     return html("tr", key === undefined ? {} : { "data-key": key },
       ...columns.map(([title, cell, kind = ""]) => {
         const content = cell(row);
-        const classes = content === NONE ? `${kind} none` : kind;
+        const isBlank = content === NONE || (kind === "number count" && content === "0");
+        const classes = isBlank ? `${kind} none` : kind;
         return html("td", { class: classes, "data-title": title }, content);
       }));
   });

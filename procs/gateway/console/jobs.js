@@ -13,7 +13,7 @@ import { JobSearch } from "./job_search.js";
 import { jsonFault } from "./json.js";
 import { List, PAGE_ROWS } from "./list.js";
 import * as actions from "./queue_actions.js";
-import { activityFacts, QueueCharts } from "./queue_activity.js";
+import { activityFacts, holdOf, QueueCharts, rateLimit } from "./queue_activity.js";
 import { address, go } from "./route.js";
 import { loadSchedules, scheduleCards } from "./schedules.js";
 import { patternWarning } from "./topics.js";
@@ -29,7 +29,7 @@ import {
  * @typedef {Partial<import("./content.js").Encoded> & {job?: string, bytes: number,
  *   attempts: number, age?: number, due?: number, error?: string, from?: string,
  *   priority?: number, unique?: string, order_key?: string, held?: number, state?: string,
- *   consumer?: string, headers?: Record<string, string>}} Job
+ *   consumer?: string, batch?: string, headers?: Record<string, string>}} Job
  */
 
 const PREVIEWED_BYTES = 4096;
@@ -38,6 +38,8 @@ const JOB_ID = /^j[0-9a-f]{8,}$/;
 const NAMING_MEMBERS = ["task", "topic"];
 const FIRST_MEMBER = /^\{"\w+": ?"([^"]*)",/;
 const NAME_CHARACTERS = 120;
+const KEY_CHARACTERS = 40;
+const FAN_OUT_PART = /\/parts\/[0-9a-f]{32}\/(\d{3})$/; // its order key, which the libraries make
 const PARSED_CHARACTERS = 64 * 1024;
 
 /** @type {Record<string, {title: string, count: (queue: Queue) => number, due?: string}>} */
@@ -52,9 +54,24 @@ const TABS = {
 /** @param {string} key @param {string} [state] */
 export const queueLink = (key, state) => link(address("queues", { key, state }), code(key));
 
-/** @param {Context} context @param {import("./route.js").Params & {order_key: string}} place */
-const orderKeyLink = (context, place) => (hasLevel(context, BOUNDS_LEVEL)
-  ? link(address("queues", place), code(place.order_key)) : code(place.order_key));
+/** @param {string} key @param {string} [shown] */
+export const batchLink = (key, shown = key) => link(address("batches", { key }), code(shown));
+
+/**
+ * A name in a row of jobs, which a long one would make many lines high.
+ * @param {string} name
+ */
+function shortName(name) {
+  const part = FAN_OUT_PART.exec(name);
+  return part ? `part ${Number(part[1])}` : format.clip(name, KEY_CHARACTERS);
+}
+
+/**
+ * @param {Context} context @param {import("./route.js").Params & {order_key: string}} place
+ * @param {string} [shown]
+ */
+const orderKeyLink = (context, place, shown = place.order_key) =>
+  (hasLevel(context, BOUNDS_LEVEL) ? link(address("queues", place), code(shown)) : code(shown));
 
 /**
  * Loads a page of the jobs of an order key. An older node would list those of all keys.
@@ -93,7 +110,7 @@ const wholeError = (error) => html("pre", { class: "error" }, error);
  * indented frames of a stack. Go indents only every second line, and may be cut off in between.
  * @param {Context} context @param {Job} job
  */
-function errorCell(context, { job, error }) {
+export function errorCell(context, { job, error }) {
   if (!error) return format.NONE;
   const lines = error.trim().split(/\r?\n/);
   const last = lines[lines.length - 1];
@@ -111,6 +128,9 @@ function errorCell(context, { job, error }) {
  * @param {Job} job
  */
 function valueCell(job) {
+  if (job.headers?.["insi-parts"]) {
+    return html("span", {}, badge("final job of a fan-out", "info"), " ", preview(job));
+  }
   const members = membersOf(job);
   const name = nameOf(members);
   if (!name) return preview(job);
@@ -145,12 +165,10 @@ function orderKeyTabs({ key, dead }, state, order_key) {
 
 /** @param {Context} context @param {Queue} queue */
 function overview(context, queue) {
-  const { paused, oldest, max_leased, dead, topics = [] } = queue;
+  const { oldest, dead, topics = [] } = queue;
   const { blocked = 0, oldest_blocked, max_length, expire_after, discarded } = queue;
   const notes = [
-    paused && "This queue is paused. It takes new jobs, but consumers get none.",
-    max_leased && queue.length > 0 && queue.leased >= max_leased &&
-      "Ready jobs wait, because consumers hold as many as “Max. leased” allows.",
+    holdOf(queue)?.note,
     max_length && queue.length + queue.leased + queue.delayed + blocked >= max_length &&
       "This queue has reached its “Max. length”, and refuses the jobs of producers.",
     expire_after && !dead && discarded &&
@@ -180,6 +198,7 @@ function settings(queue) {
       "Lease": format.seconds(lease),
       "Max. attempts": format.count(max_attempts),
       ...(max_leased && { "Max. leased": format.count(max_leased) }),
+      ...(queue.rate_limit && { "Rate limit": rateLimit(queue) }),
       ...(max_length && { "Max. length": format.count(max_length) }),
       ...(expire_after && { "Expire after": format.seconds(expire_after) }),
       "Dead-letter queue": dead ? queueLink(dead) : format.NONE,
@@ -192,7 +211,8 @@ function settings(queue) {
 
 /** @param {Context} context @param {() => Queue} latest @param {string} state */
 function queueButtons(context, latest, state) {
-  const { key, paused } = latest();
+  const { key, pause_for } = latest();
+  const paused = Boolean(latest().paused || pause_for);
   if (!actions.mayChange(context, latest())) return [];
   const pause = button(paused ? "Resume" : "Pause", () => actions.setPaused(context, key, !paused));
   const purge = button("Purge", () => actions.purgeQueue(context, key), "danger");
@@ -292,8 +312,13 @@ export function queueView(context, key) {
     }
     if (!orderKey && jobs.some(({ order_key }) => order_key)) {
       const place = { key, state: state === "dead" ? state : undefined };
-      all.push(["Order key", ({ order_key }) =>
-        (order_key ? orderKeyLink(context, { ...place, order_key }) : format.NONE)]);
+      all.push(["Order key", ({ order_key }) => (order_key
+        ? orderKeyLink(context, { ...place, order_key }, shortName(order_key)) : format.NONE),
+      "label"]);
+    }
+    if (jobs.some(({ batch }) => batch)) {
+      all.push(["Batch", ({ batch }) => (batch ? batchLink(batch, shortName(batch)) : format.NONE),
+        "label"]);
     }
     if (jobs.some(({ priority }) => priority)) {
       all.push(["Priority", ({ priority = 0 }) => format.count(priority), "number"]);
@@ -431,6 +456,7 @@ export function jobView(context, key, id) {
         ...(job.unique && { "Unique name": code(job.unique) }),
         ...(job.order_key &&
           { "Order key": orderKeyLink(context, { key, order_key: job.order_key }) }),
+        ...(job.batch && { Batch: batchLink(job.batch) }),
         ...(job.priority && { Priority: format.count(job.priority) }),
         Attempts: format.count(job.attempts),
         Age: format.span(job.age),

@@ -65,8 +65,12 @@ function lockView(context, key) {
 }
 
 /** @param {Lock} lock */
-function holdersCell({ holders: [first, ...others] }) {
+function holdersCell({ holders }) {
+  const [first, ...others] = holders;
   if (!first) return format.NONE;
+  if (others.length > 0 && holders.every(({ owner }) => !owner)) {
+    return muted(`${format.count(holders.length)} without a name, as in a throttle`);
+  }
   const more = others.length > 0 ? [muted(` and ${format.count(others.length)} more`)] : [];
   return html("span", {}, ownerOf(first), ...more);
 }

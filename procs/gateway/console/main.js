@@ -1,6 +1,7 @@
 // main.js - signs in and out, chooses the view, and reports when the node is in trouble.
 
 import { apiKeysView } from "./api_keys.js";
+import { batchesView } from "./batches.js";
 import { blobsView } from "./blobs.js";
 import { Client, explain, hasStatus, nullIfMissing } from "./client.js";
 import { clusterView } from "./cluster.js";
@@ -14,7 +15,7 @@ import { address, currentRoute } from "./route.js";
 import { tenantsView, VISIT_SECONDS } from "./tenants.js";
 import { usageView } from "./usage.js";
 import { cacheView, valuesView } from "./values.js";
-import { hasLevel, Heading, ORDER_LEVEL, refresh, repeat } from "./view.js";
+import { hasLevel, Heading, RATES_LEVEL, refresh, repeat } from "./view.js";
 
 /** @typedef {import("./view.js").Session} Session */
 /** @typedef {Pick<Session, "client" | "who" | "cluster">} Account */
@@ -33,6 +34,7 @@ const VIEWS = [
   { name: "counters", title: "Counters", needs: "read", build: countersView },
   { name: "locks", title: "Locks", needs: "read", build: locksView },
   { name: "queues", title: "Queues", needs: "read", build: queuesView },
+  { name: "batches", title: "Batches", needs: "read", build: batchesView },
   { name: "blobs", title: "Blobs", needs: "read", build: blobsView },
   { name: "events", title: "Events", needs: "subscribe", build: eventsView },
   { name: "usage", title: "Usage", needs: "", build: usageView },
@@ -86,7 +88,7 @@ function showView(session) {
  * @param {Account} account
  */
 async function learnLevel({ client, cluster }) {
-  if (!hasLevel({ cluster }, ORDER_LEVEL)) cluster.level = (await client.get("/healthz")).level;
+  if (!hasLevel({ cluster }, RATES_LEVEL)) cluster.level = (await client.get("/healthz")).level;
 }
 
 /** @param {Session} session */

@@ -12,7 +12,7 @@ import { address, go } from "./route.js";
 import { replacementWarning } from "./topics.js";
 import {
   BOUNDS_LEVEL, hasLevel, HEADERS_LEVEL, isUpgrading, NO_DEAD_LEVEL, nullIfLimited, ORDER_LEVEL,
-  PRIORITIES_LEVEL,
+  PRIORITIES_LEVEL, RATES_LEVEL,
 } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
@@ -26,7 +26,8 @@ import {
  *   order_by_topic?: boolean, oldest_blocked?: number, max_length?: number,
  *   expire_after?: number, discarded?: number, pushed?: number, completed?: number,
  *   failed?: number, last_completed?: number, run_seconds?: number, timed_runs?: number,
- *   waiting?: number}} Queue
+ *   waiting?: number, rate_limit?: number, rate_per?: number, pause_for?: number,
+ *   resumes_in?: number}} Queue
  */
 
 /**
@@ -50,6 +51,18 @@ export const findQueue = (context, key) => findOne(context, "/queue/list", key);
 export const mayChange = ({ mayWrite }, { max_attempts, dead }) =>
   mayWrite && !(max_attempts && !dead);
 
+/**
+ * The server takes the two fields of a rate limit only together.
+ * @param {HTMLInputElement} limit @param {HTMLInputElement} per
+ */
+function readRateLimit(limit, per) {
+  if (!isChanged(limit) && !isChanged(per)) return {};
+  const [rate_limit, rate_per] = [countIn(limit), secondsIn(per)];
+  if (rate_limit && rate_per) return { rate_limit, rate_per };
+  if (!rate_limit && (isChanged(limit) || !rate_per)) return { rate_limit: 0 };
+  throw new Error("A rate limit needs both “Rate limit” and “Per”, such as 10 per 1m.");
+}
+
 /** @param {Context} context @param {Partial<Queue>} queue */
 function settingsFields(context, queue) {
   const { lease, max_attempts, max_leased, dead, topics = [], order_by_topic = false } = queue;
@@ -61,6 +74,8 @@ function settingsFields(context, queue) {
     lease: input(typed(lease, format.TIME_UNITS)),
     attempts: input(typed(max_attempts), { inputmode: "numeric" }),
     leased: input(typed(max_leased), { inputmode: "numeric" }),
+    rate: input(typed(queue.rate_limit), { inputmode: "numeric" }),
+    per: input(typed(queue.rate_per, format.TIME_UNITS)),
     length: input(typed(queue.max_length), { inputmode: "numeric" }),
     expiry: input(typed(queue.expire_after, format.TIME_UNITS)),
     dead: input(dead, dead && !mayRemoveDead ? { required: "" } : {}),
@@ -74,6 +89,9 @@ function settingsFields(context, queue) {
       html("div", { class: "columns" },
         field("Max. attempts", fields.attempts, "Empty: no limit."),
         ...(mayOrder ? [field("Max. leased", fields.leased, "By all consumers together.")] : [])),
+      ...(hasLevel(context, RATES_LEVEL) ? [html("div", { class: "columns" },
+        field("Rate limit", fields.rate, "Jobs for all consumers together. Empty: no limit."),
+        field("Per", fields.per, "Such as 1s, 10m or 1d."))] : []),
       ...(hasLevel(context, BOUNDS_LEVEL) ? [html("div", { class: "columns" },
         field("Max. length", fields.length, "Producers are refused at this many jobs."),
         field("Expire after", fields.expiry, "Jobs that wait this long, such as 7d, become " +
@@ -90,6 +108,7 @@ function settingsFields(context, queue) {
       ...(isChanged(fields.lease) && { lease: secondsIn(fields.lease) ?? 0 }),
       ...(isChanged(fields.attempts) && { max_attempts: countIn(fields.attempts) ?? 0 }),
       ...(isChanged(fields.leased) && { max_leased: countIn(fields.leased) ?? 0 }),
+      ...readRateLimit(fields.rate, fields.per),
       ...(isChanged(fields.length) && { max_length: countIn(fields.length) ?? 0 }),
       ...(isChanged(fields.expiry) && { expire_after: secondsIn(fields.expiry) ?? 0 }),
       ...(fields.byTopic.checked !== order_by_topic && { order_by_topic: !order_by_topic }),

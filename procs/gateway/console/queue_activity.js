@@ -1,13 +1,14 @@
 // queue_activity.js - what queues are doing: rates from their counters, and the charts of one.
 
 import { Chart } from "./chart.js";
-import { html } from "./dom.js";
+import { badge, html } from "./dom.js";
 import * as format from "./format.js";
 
 /** @typedef {import("./queue_actions.js").Queue} Queue */
 /** @typedef {"completed" | "failed"} Counter */
 
 const WINDOW_MS = 10000;
+const QUIET_SECONDS = 10; // A worker pops again sooner than this.
 const SHORTEST_MS = 1000; // An action loads the data again at once, which would make a spike.
 
 /** The counters of some queues in the last seconds. */
@@ -39,18 +40,63 @@ export class Rates {
 export const lastCompleted = ({ last_completed }) =>
   (last_completed === undefined ? format.NONE : `${format.span(last_completed)} ago`);
 
+/** @param {Queue} queue */
+export const rateLimit = ({ rate_limit, rate_per }) =>
+  `${format.count(rate_limit)} per ${format.seconds(rate_per)}`;
+
+/**
+ * Returns what holds back the jobs of a queue, as a badge's label and as a note, or null.
+ * @param {Queue} queue
+ */
+export function holdOf(queue) {
+  const { paused, pause_for, resumes_in, rate_limit, length, waiting, leased, max_leased } = queue;
+  const next = format.span(resumes_in ?? 0);
+  if (paused) {
+    const note = "This queue is paused. It takes new jobs, but consumers get none.";
+    return { label: "paused", note };
+  }
+  if (pause_for) {
+    const note = `This queue is paused for a time. The next job may start in ${next}.`;
+    return { label: `paused, next in ${next}`, note };
+  }
+  if (length > 0 && max_leased && leased >= max_leased) {
+    const note = "Ready jobs wait, because consumers hold as many as “Max. leased” allows.";
+    return { label: "at max. leased", note };
+  }
+  // A reading between two turns has no `resumes_in`, and the note must not flicker.
+  if (resumes_in || (rate_limit && length > 0 && waiting)) {
+    const note = `Ready jobs wait for the rate limit of ${rateLimit(queue)}. ` +
+      `The next may start in ${next}.`;
+    return { label: `rate limit, next in ${next}`, note };
+  }
+  return null;
+}
+
+/**
+ * The server counts only the workers that wait in a pop. Busy ones show by their jobs.
+ * @param {Queue & {holdsDead?: boolean}} queue
+ */
+export function workers(queue) {
+  const { waiting, leased, last_completed = Infinity, length, oldest = 0, holdsDead } = queue;
+  if (waiting === undefined) return format.NONE;
+  if (waiting > 0) return `${format.count(waiting)} waiting`;
+  if (leased > 0 || last_completed < QUIET_SECONDS) return "all busy";
+  const isNeglected = length > 0 && oldest > QUIET_SECONDS && !holdsDead && !holdOf(queue);
+  return isNeglected ? badge("none", "warn") : "none";
+}
+
 /**
  * The facts for a queue's tiles. There are none below level 9.
- * @param {Queue} queue @returns {Record<string, string>}
+ * @param {Queue} queue @returns {Record<string, import("./dom.js").Child>}
  */
 export function activityFacts(queue) {
-  const { completed, failed, waiting, run_seconds = 0, timed_runs } = queue;
+  const { completed, failed, run_seconds = 0, timed_runs } = queue;
   return completed === undefined ? {} : {
     "Completed": format.count(completed),
     "Last completed": lastCompleted(queue),
     "Failed attempts": format.count(failed),
     "Mean run time": format.seconds(timed_runs ? run_seconds / timed_runs : null),
-    "Waiting workers": format.count(waiting),
+    "Workers": workers(queue),
   };
 }
 

@@ -5,7 +5,7 @@ import * as format from "./format.js";
 import { jobView, queueLink, queueView } from "./jobs.js";
 import { noneWith, prefixOf, searchableList } from "./list.js";
 import { createQueue } from "./queue_actions.js";
-import { lastCompleted, Rates } from "./queue_activity.js";
+import { holdOf, lastCompleted, Rates, workers } from "./queue_activity.js";
 import { address } from "./route.js";
 import { Heading } from "./view.js";
 
@@ -23,9 +23,11 @@ function deadLetters({ key, dead, dead_length }) {
 }
 
 /** @param {Queue} queue */
-function nameCell({ key, paused, holdsDead, topics = [] }) {
+function nameCell(queue) {
+  const { key, holdsDead, topics = [] } = queue;
+  const hold = holdOf(queue);
   const shown = format.clip(topics.join(", "), TOPICS_CHARACTERS);
-  return html("span", {}, queueLink(key), ...(paused ? [" ", badge("paused", "warn")] : []),
+  return html("span", {}, queueLink(key), ...(hold ? [" ", badge(hold.label, "warn")] : []),
     ...(holdsDead ? [" ", badge("dead letters", "info")] : []),
     ...(shown ? [" ", badge("group", "info"), " ", muted(code(shown))] : []));
 }
@@ -58,16 +60,16 @@ const rateCell = (rate, kind) => (rate ? badge(format.rate(rate), kind) : format
 /** @param {Rates} rates @returns {import("./dom.js").Column<Queue>[]} */
 const columns = (rates) => [
   ["Queue", nameCell],
-  ["Ready", ({ length }) => format.count(length), "number"],
-  ["Leased", ({ leased }) => format.count(leased), "number"],
-  ["Delayed", ({ delayed }) => format.count(delayed), "number"],
-  ["Blocked", ({ blocked }) => format.count(blocked), "number"],
+  ["Ready", ({ length }) => format.count(length), "number count"],
+  ["Leased", ({ leased }) => format.count(leased), "number count"],
+  ["Delayed", ({ delayed }) => format.count(delayed), "number count"],
+  ["Blocked", ({ blocked }) => format.count(blocked), "number count"],
   ["Dead letters", deadLetters, "number"],
   ["Oldest", ({ length, oldest }) => format.span(length > 0 ? oldest : null), "number"],
-  ["Completed/s", (queue) => rateCell(rates.perSecond(queue, "completed"), "good"), "number"],
-  ["Failed/s", (queue) => rateCell(rates.perSecond(queue, "failed"), "bad"), "number"],
+  ["Completed/s", (queue) => rateCell(rates.perSecond(queue, "completed"), "good"), "number count"],
+  ["Failed/s", (queue) => rateCell(rates.perSecond(queue, "failed"), "bad"), "number count"],
   ["Last completed", lastCompleted, "number"],
-  ["Waiting workers", ({ waiting }) => format.count(waiting), "number"],
+  ["Workers", workers, "number"],
 ];
 
 /** @param {import("./view.js").Context} context */

@@ -1,0 +1,175 @@
+// batches.js - the views of batches: all with their progress, and one with its failures.
+
+import { hasStatus, nullIfMissing } from "./client.js";
+import { preview } from "./content.js";
+import { ask } from "./dialog.js";
+import {
+  badge, button, buttons, code, hint, html, link, muted, paragraph, svg, tiles,
+} from "./dom.js";
+import * as format from "./format.js";
+import { batchLink, errorCell, queueLink } from "./jobs.js";
+import { List, noneWith, PAGE_ROWS, prefixOf, searchableList } from "./list.js";
+import { address, go } from "./route.js";
+import { Heading } from "./view.js";
+
+/** @typedef {import("./view.js").Context} Context */
+/** @typedef {import("./content.js").Encoded & import("./jobs.js").Job} Failure */
+
+/**
+ * An item of /queue/batch/list. It has no `then` if that is outside the token's prefix.
+ * @typedef {{key: string, then?: string, state: keyof typeof STATES, ended: boolean,
+ *   ended_ago?: number, open: number, succeeded: number, failed: number}} Batch
+ */
+
+const KEPT_FAILURES = 10000;
+
+const STATES = /** @type {const} */ ({
+  filling: { kind: "info", note: "This batch is still filling. It cannot end before its seal." },
+  sealed: { kind: "info", note: "" },
+  abandoned: { kind: "warn", note: "This batch was not sealed in time, so parts may be missing." },
+  cancelled: { kind: "bad", note: "This batch was cancelled. Its open parts count as failed." },
+});
+
+/** @param {Batch} batch */
+const stateBadge = ({ state, ended }) =>
+  (ended && state === "sealed" ? badge("ended", "good") : badge(state, STATES[state].kind));
+
+/** @param {Batch} batch */
+const endedAgo = ({ ended, ended_ago }) => (ended ? `${format.span(ended_ago)} ago` : format.NONE);
+
+/** @param {Batch} batch */
+const mayCancel = ({ state, ended }) => !ended && state !== "cancelled";
+
+/** @param {Batch} batch */
+function progressBar({ key, ended, open, succeeded, failed }) {
+  const [done, all] = [succeeded + failed, succeeded + failed + open];
+  const share = (/** @type {number} */ parts) => `${100 * parts / Math.max(all, 1)}%`;
+  const percent = all > 0 ? Math.floor(100 * done / all) : ended ? 100 : 0;
+  return html("div", { class: "progress" },
+    svg("svg", { "role": "progressbar", "aria-label": key, "aria-valuenow": String(percent) },
+      svg("rect", { class: "good", height: "100%", width: share(succeeded) }),
+      svg("rect", { class: "bad", height: "100%", width: share(failed), x: share(succeeded) })),
+    muted(`${percent}%`));
+}
+
+/** @param {Context} context @param {string} key */
+function cancelBatch(context, key) {
+  ask(context, {
+    title: "Cancel this batch?",
+    body: [paragraph("This removes the open parts of ", code(key), ", also running ones. " +
+      "They count as failed, and the final job follows. It cannot be undone.")],
+    verb: "Cancel batch",
+    refusal: "Let it run",
+    destroys: true,
+    async run({ write }) {
+      await write("/queue/batch/cancel", { key });
+      // A cancel after the end changes nothing, and succeeds too.
+      const batch = await context.client.get("/queue/batch/get", { key }).catch(() => null);
+      return batch && batch.state !== "cancelled" ? "It had already ended." : "Cancelled.";
+    },
+  });
+}
+
+/** @param {Context} context @param {string} key */
+function deleteBatch(context, key) {
+  ask(context, {
+    title: "Delete this batch?",
+    body: [paragraph("This deletes ", code(key), " with its counts and failures, which its final " +
+      "job may still need. It cannot be undone.")],
+    verb: "Delete",
+    destroys: true,
+    run: ({ write }) => write("/queue/batch/delete", { key }).then(() => "Deleted."),
+  }, () => go(address("batches")));
+}
+
+/** @param {Failure} failure The batch may have kept only the beginning of its value. */
+function failedValue({ value, encoding, bytes }) {
+  const isCut = !encoding && new Blob([value]).size < bytes;
+  return preview({ value: isCut ? `${value}…` : value, encoding });
+}
+
+/** @param {Context} context @param {string} key */
+function batchView(context, key) {
+  const heading = new Heading(code(key), [link(address("batches"), "Batches")]);
+  /** @type {Batch} as it was last seen */
+  let batch;
+  /** A batch that a key with a wider prefix has begun hides its failures, and refuses a cancel. */
+  let isForeign = false;
+
+  /** @param {string | undefined} after */
+  async function load(after) {
+    const found = await context.client.get("/queue/batch/get", { key }).catch(nullIfMissing);
+    if (!found) {
+      heading.offer();
+      throw new Error("This batch does not exist. Its final job may have deleted it.");
+    }
+    batch = found;
+    return context.client.get("/queue/batch/failures", { key, after, limit: PAGE_ROWS })
+      .catch((error) => {
+        if (!hasStatus(error, 403)) throw error;
+        isForeign = true;
+        return { data: [] };
+      });
+  }
+
+  function above() {
+    const { state, ended, open, succeeded, failed, then } = batch;
+    heading.offer(...(context.mayWrite ? [
+      ...(mayCancel(batch) && !isForeign
+        ? [button("Cancel", () => cancelBatch(context, key), "danger")] : []),
+      ...(ended ? [button("Delete batch", () => deleteBatch(context, key), "danger")] : []),
+    ] : []));
+    const notes = [
+      STATES[state].note,
+      isForeign && "This key cannot see the failures, which may be outside its prefix.",
+    ];
+    const done = `${format.count(succeeded + failed)} of ` +
+      `${format.several(succeeded + failed + open, "part")} done`;
+    return [
+      html("div", { class: "stack" }, ...notes.flatMap((note) => (note ? [hint(note)] : []))),
+      html("section", { class: "card" },
+        html("div", { class: "bar" }, html("h2", {}, done), stateBadge(batch)), progressBar(batch)),
+      tiles({
+        Open: format.count(open),
+        Succeeded: format.count(succeeded),
+        Failed: format.count(failed),
+        ...(ended && { Ended: endedAgo(batch) }),
+        ...(then && { "Final job in": queueLink(then) }),
+      }),
+      html("h2", { "data-key": "failures" }, failed > KEPT_FAILURES
+        ? `The first ${format.count(KEPT_FAILURES)} failures` : "Failures"),
+    ];
+  }
+
+  /** @type {import("./dom.js").Column<Failure>[]} */
+  const columns = [
+    ["Job", ({ job = "" }) => code(job), "id"],
+    ["Value", failedValue, "wide"],
+    ["Error", (failure) => errorCell(context, failure), "wide"],
+  ];
+  const identify = (/** @type {Failure} */ { job }) => job;
+  const nothing = "No failures to show.";
+  const list = new List(context, { load, identify, columns: () => columns, nothing, above });
+  return [heading.element, ...list.elements];
+}
+
+/** @param {Context} context */
+export function batchesView(context) {
+  if (context.params.key) return batchView(context, context.params.key);
+  /** @type {import("./dom.js").Column<Batch>[]} */
+  const columns = [
+    ["Batch", (batch) => html("span", {}, batchLink(batch.key), " ", stateBadge(batch))],
+    ["Progress", progressBar, "wide"],
+    ["Open", ({ open }) => format.count(open), "number count"],
+    ["Succeeded", ({ succeeded }) => format.count(succeeded), "number count"],
+    ["Failed", ({ failed }) => (failed ? badge(format.count(failed), "bad") : "0"), "number count"],
+    ["Ended", endedAgo, "number"],
+  ];
+  if (context.mayWrite) {
+    columns.push(["Actions", (batch) => (mayCancel(batch) ? buttons(button("Cancel",
+      () => cancelBatch(context, batch.key), "quiet danger", batch.key)) : ""), "actions"]);
+  }
+  const nothing = noneWith("batches", prefixOf(context));
+  return [new Heading("Batches").element,
+    ...searchableList(context, "/queue/batch/list", nothing, columns)];
+}
