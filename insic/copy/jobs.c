@@ -5,9 +5,9 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/check.h"
-#include "base/clock.h"
 #include "base/error.h"
 #include "base/hash.h"
 #include "base/version.h"
@@ -169,21 +169,12 @@ static int copy_jobs_mark_remaining(struct copy_jobs *jobs)
     return error;
 }
 
-/* "due" counts from the source's time. Of a leased job, it is the end of the lease. */
-static uint64_t copy_jobs_delay_ms(const struct copy *copy, const json_t *row)
-{
-    const double due_s = json_number_value(json_object_get(row, "due"));
-    const uint64_t due_ms = copy->date_ms + (uint64_t)(due_s * 1000), now_ms = clock_wall_ms();
-    if (due_s <= 0 || due_ms <= now_ms)
-        return 0;
-    return due_ms - now_ms < LIMIT_QUEUE_DELAY_MS ? due_ms - now_ms : LIMIT_QUEUE_DELAY_MS;
-}
-
 static json_t *copy_jobs_push(const struct copy_jobs *jobs, const json_t *row)
 {
     static const char *const members[] = {"value",  "encoding",  "headers",      "priority",
                                           "unique", "order_key", "expiry_delay", NULL};
-    const uint64_t delay_ms = copy_jobs_delay_ms(jobs->copy, row);
+    const uint64_t due_ms = copy_remaining_ms(jobs->copy, row, "due");
+    const uint64_t delay_ms = MIN(due_ms, LIMIT_QUEUE_DELAY_MS);
     json_t *push = copy_members(row, members);
     json_t *more = json_pack("{s:s, s:s, s:o*, s:o*}", "call", "/queue/push", "key", jobs->queue,
                              "delay", delay_ms > 0 ? command_seconds(delay_ms) : NULL, "follow_up",
@@ -232,8 +223,12 @@ static void copy_jobs_finish(struct copy_jobs *jobs, size_t count, size_t pushed
     jobs->copy->counts[COPY_JOBS].copied += pushed;
     jobs->copy->counts[COPY_JOBS].kept += count - pushed;
     jobs->counted += (json_int_t)count;
-    while (count > 0)
-        CHECK(json_array_remove(jobs->batch, --count) == 0);
+    while (count-- > 0) {
+        const json_t *row = json_array_get(jobs->batch, count);
+        jobs->copy->plain_parts +=
+            json_object_get(row, "batch") && !json_object_get(row, "remains");
+        CHECK(json_array_remove(jobs->batch, count) == 0);
+    }
     copy_show_progress(jobs->copy, COPY_JOBS);
 }
 
@@ -376,7 +371,7 @@ static int copy_jobs_walk_state(struct copy_jobs *jobs, const char *state)
     copy_list_open(&list, &jobs->copy->source, "/queue/items",
                    URL_QUERY("key", jobs->queue, "state", state));
     while ((error = copy_list_next(&list, &row)) == 0 && row) {
-        if (strcmp(state, "leased") == 0)
+        if (strcmp(state, "leased") == 0) /* its "due" is the end of the lease */
             (void)json_object_del(row, "due");
         error = copy_jobs_take(jobs, row);
         if (error != 0)

@@ -5,18 +5,20 @@
 #include "insic/copy/queue.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "insic/command.h"
 #include "insic/copy/jobs.h"
 #include "insic/text/print.h"
 
 static json_t *copy_queue_settings(const json_t *row)
 {
-    static const char *const members[] = {"lease",      "max_attempts",   "dead",
-                                          "max_leased", "max_length",     "expire_after",
-                                          "topics",     "order_by_topic", NULL};
+    static const char *const members[] = {"lease",      "max_attempts", "dead",   "max_leased",
+                                          "max_length", "expire_after", "topics", "order_by_topic",
+                                          "rate_limit", "rate_per",     NULL};
     json_t *settings = copy_members(row, members);
     if (json_is_true(json_object_get(row, "paused")))
         CHECK(json_object_set_new(settings, "paused", json_true()) == 0);
@@ -69,7 +71,16 @@ static int copy_queue_create(struct copy *copy, const json_t *row)
 {
     json_t *body = copy_queue_settings(row), *answer = NULL, *refusal = NULL;
     CHECK(json_object_set_new(body, "key", json_string(copy_text(row, "key"))) == 0);
-    const struct call call = {.path = "/queue/new", .body = body, .refusal = &refusal};
+    const uint64_t pause_ms = copy_remaining_ms(copy, row, "pause_for");
+    if (pause_ms > 0)
+        CHECK(json_object_set_new(body, "pause_for",
+                                  command_seconds(MIN(pause_ms, LIMIT_QUEUE_RATE_MS))) == 0);
+    const bool is_limited = pause_ms > 0 || json_object_get(body, "rate_limit");
+    const struct call call = {.path = "/queue/new",
+                              .body = body,
+                              .level = is_limited ? RATE_LIMIT_LEVEL : 0,
+                              .needs_strict = is_limited,
+                              .refusal = &refusal};
     int error = client_call(copy->target.client, &call, &answer);
     json_decref(answer);
     json_decref(refusal);

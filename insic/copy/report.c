@@ -139,11 +139,12 @@ bool copy_report_is_whole(const struct copy *copy)
 
 static void report_print_json(const struct copy *copy)
 {
-    json_t *result = json_pack(
-        "{s:s?, s:b, s:I, s:I, s:I, s:I}", "scope",
-        copy->target.scope[0] ? copy->target.scope : NULL, "dry_run", copy->is_dry, "before",
-        copy->before, "differing", (json_int_t)copy->differing[COPY_KEPT], "differing_queues",
-        (json_int_t)copy->differing_queues, "cache_left_out", (json_int_t)copy->cache_left_out);
+    json_t *result =
+        json_pack("{s:s?, s:b, s:I, s:I, s:I, s:I, s:I}", "scope",
+                  copy->target.scope[0] ? copy->target.scope : NULL, "dry_run", copy->is_dry,
+                  "before", copy->before, "differing", (json_int_t)copy->differing[COPY_KEPT],
+                  "differing_queues", (json_int_t)copy->differing_queues, "cache_left_out",
+                  (json_int_t)copy->cache_left_out, "plain_parts", (json_int_t)copy->plain_parts);
     for (enum copy_kind kind = 0; kind < COPY_KINDS; kind++) {
         const struct copy_count *count = &copy->counts[kind];
         json_t *numbers =
@@ -177,6 +178,9 @@ static void report_print_text(const struct copy *copy)
                    report_word(COPY_OVERWRITTEN, copy->is_dry));
         printf("%" PRIu64 " %s\n", count->kept, report_word(COPY_KEPT, copy->is_dry));
     }
+    if (copy->plain_parts > 0)
+        printf("parts of batches: %" PRIu64 " %s as plain jobs, which no batch counts\n",
+               copy->plain_parts, copy->is_dry ? "to copy" : "copied");
 }
 
 static bool report_has_writes(const struct copy *copy)

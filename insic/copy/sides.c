@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/date.h"
 #include "base/error.h"
 #include "insic/command.h"
@@ -36,6 +37,13 @@ uint64_t copy_date_ms(const json_t *row, const char *member)
 {
     uint64_t ms;
     return date_parse(copy_text(row, member), &ms) == 0 ? ms : 0;
+}
+
+uint64_t copy_remaining_ms(const struct copy *copy, const json_t *row, const char *member)
+{
+    const double seconds = json_number_value(json_object_get(row, member));
+    const uint64_t end_ms = copy->date_ms + (uint64_t)(seconds * 1000), now_ms = clock_wall_ms();
+    return seconds <= 0 || end_ms <= now_ms ? 0 : end_ms - now_ms;
 }
 
 size_t copy_row_bytes(const json_t *row)

@@ -57,6 +57,7 @@ struct copy {
     uint64_t differing[COPY_OUTCOMES]; /* keys, by their outcome */
     uint64_t differing_queues;         /* that keep other settings */
     uint64_t cache_left_out;
+    uint64_t plain_parts;        /* copied jobs that were parts of batches */
     uint64_t reverted_schedules; /* overwritten values of the libraries' schedules */
 };
 
@@ -96,6 +97,9 @@ void copy_show_progress(const struct copy *copy, enum copy_kind kind);
 const char *copy_text(const json_t *row, const char *member);
 json_int_t copy_number(const json_t *row, const char *member);
 uint64_t copy_date_ms(const json_t *row, const char *member);
+
+/* What is left by now of a member's seconds, which count from the source's time. */
+uint64_t copy_remaining_ms(const struct copy *copy, const json_t *row, const char *member);
 
 /* About the size of a row in a request. */
 size_t copy_row_bytes(const json_t *row);

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/hash.h"
+#include "base/version.h"
 #include "insic/command.h"
 #include "insic/copy/cache.h"
 #include "insic/copy/keys.h"
@@ -82,11 +83,31 @@ static int copy_tenant_find(struct copy *copy, json_t *limits)
     return E_CONFLICT;
 }
 
+/* A rescue node of an earlier level refuses the call, and has no batches. */
+static void copy_tenant_warn_of_batches(const struct copy *copy)
+{
+    json_t *answer = NULL, *refusal = NULL;
+    const struct call call = {.path = "/queue/batch/list",
+                              .query = "?limit=1",
+                              .level = BATCHES_LEVEL,
+                              .refusal = &refusal};
+    (void)client_call(copy->source.client, &call, &answer);
+    const json_t *first = json_array_get(json_object_get(answer, "data"), 0);
+    if (first)
+        print_error("Warning",
+                    "the tenant's batches, such as '%s', are not copied; those that had not ended "
+                    "get no final job",
+                    copy_text(first, "key"));
+    json_decref(answer);
+    json_decref(refusal);
+}
+
 static int copy_tenant_queues(struct copy *copy)
 {
     struct copy_list list;
     json_t *row;
     int error;
+    copy_tenant_warn_of_batches(copy);
     copy_list_open(&list, &copy->source, "/queue/list", URL_QUERY("prefix", ""));
     while ((error = copy_list_next(&list, &row)) == 0 && row) {
         error = copy_queue(copy, copy_text(row, "key"));

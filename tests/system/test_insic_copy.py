@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import front
+from harness import batches, front
 from harness.client import expect
 from harness.cluster import Cluster
 from harness.rescue import rescue_node
@@ -23,7 +23,7 @@ from harness.terminal import on_a_terminal
 from harness.wait import until
 from insic_tool import INSIC
 
-TENANTS = 27
+TENANTS = 28
 STATES = "leased", "ready", "delayed", "blocked"
 
 
@@ -342,6 +342,23 @@ def test_parts_return_with_their_markers_and_a_final_job_with_a_warning(pair):
     assert found.keys() == {*markers, "q/copied"}
     assert all(value.items() <= found[key].items() for key, value in markers.items())
     assert pair.run("queue", "final", "--dry-run").error.count("final jobs of fan-outs") == 1
+
+
+def test_a_limit_and_a_timed_pause_return_and_parts_become_plain_jobs(pair):
+    ok(pair.past.queue_new("q", rate_limit=10, rate_per=0.25, pause_for=7200))
+    batches.begin(pair.past, "b")
+    batches.push_parts(pair.past, "q", "b", ["a", "b"])
+    ok(pair.past.push("q", "plain"))
+    assert "parts of batches: 2 to copy as plain" in pair.run("queue", "q", "--dry-run").text
+    assert json.loads(pair.run("queue", "q", "-o", "json").out)["plain_parts"] == 2
+    [queue] = queues(pair.now)
+    assert (queue["rate_limit"], queue["rate_per"]) == (10, 0.25)
+    assert 3600 < queue["pause_for"] < 7200
+    assert [job.get("batch") for job in pair.now.all_items("q")] == [None] * 3
+    again = pair.run("queue", "q")
+    assert again.status == 0 and "parts" not in again.text and "settings" not in again.error
+    pair.delete()
+    assert "batches, such as 'b', are not copied" in pair.run("tenant", pair.scope).error
 
 
 def test_a_queue_keeps_its_settings_and_a_refusal_can_be_continued(pair):
