@@ -3,14 +3,17 @@
 import contextlib
 import json
 import os
+import re
 import shlex
 import shutil
 import signal
 import subprocess
 import sys
+import time
 import urllib.request
 from pathlib import Path
 
+import httpx
 import psycopg
 import pytest
 
@@ -21,9 +24,11 @@ from harness.wait import until
 
 EXAMPLE = Path(binaries.SOURCE, "examples/import")
 PYTHON = shlex.quote(sys.executable)
-STATUS = "document.querySelector('#status').textContent"
-VERIFIED = "document.querySelector('progress').value"
-FAILED = "[...document.querySelectorAll('li')].map((item) => item.textContent)"
+STATUS, COUNTS, ERROR = (
+    f"document.getElementById('{name}').textContent" for name in ("status", "counts", "error")
+)
+REASONS = """Object.fromEntries([...document.querySelectorAll('details')].map(
+    (group) => [...group.children].map((part) => part.textContent)))"""
 # With a number, it kills itself between that many pushes and the deletion of the last one's row.
 RELAY = """
 import asyncio, itertools, os, sys
@@ -123,19 +128,41 @@ def upload(chromium, port, addresses):
     return page
 
 
-def test_stop_ends_an_import_on_sqlite_with_a_report(shell, cluster, chromium):
+def test_stop_ends_an_import_on_sqlite_with_a_report(shell, cluster, token, chromium):
     service = serve(shell, port := cluster.ports.take())
-    addresses = [f"{number}@example.org" for number in range(991)]
-    upload(chromium, port, addresses).wait(f"{STATUS}.includes('at most 990')", "it is refused")
-    page = upload(chromium, port, addresses[:990])
-    page.wait(f"{VERIFIED} > 0 && {STATUS}.includes('Checking')", "progress", 60)
-    page.run("document.querySelector('#stop').click()")
-    page.wait(f"{STATUS}.startsWith('Finished')", "the report", 60)
-    failed = page.run(FAILED)
-    assert len(failed) == 990 - page.run(VERIFIED) and set(addresses[400:990]) < set(failed)
+    addresses = ["bob", *(f"{number}@example.org" for number in range(50_000))]
+    upload(chromium, port, addresses).wait(f"{ERROR}.includes('at most 50000')", "it is refused")
+    upload(chromium, port, ["a", "\ud800"]).wait(f"{ERROR}.startsWith('Address 2: ')", "a 422")
+    for path, status in ("%00", 422), (f"import-{'0' * 32}", 404):
+        assert httpx.get(f"http://127.0.0.1:{port}/imports/{path}").status_code == status
+
+    began = time.monotonic()
+    page = upload(chromium, port, addresses[:50_000])
+    with contextlib.closing(cluster.nodes[0].client(token)) as api:
+
+        def batches():
+            return api.get_path("/queue/batch/list").data
+
+        until(lambda: any(it["failed"] for it in batches()), "the first part has run", 60)
+        shell.kill(service)  # while it adds the other parts
+        service = serve(shell, port)
+        [batch] = until(lambda: [it for it in batches() if it["state"] == "sealed"], "a seal", 300)
+        assert batch["open"] + batch["succeeded"] + batch["failed"] == 50_000
+        page.wait(f"{COUNTS}.includes(' verified · 1 failed · ')", "progress", 60)
+        page.run("document.querySelector('#stop').click()")
+        page.wait(f"{STATUS} === 'Stopped'", "the report", 120)
+        until(lambda: not batches(), "the batch is deleted")
+    verified, failed, rest = map(int, re.findall(r"\d+", page.run(COUNTS).replace(",", "")))
+    assert verified + failed + rest == 50_000 and verified <= 45 * (time.monotonic() - began + 1)
 
     again = chromium.open(page.run("location.href"))
-    assert again.wait(f"document.querySelector('li') && {FAILED}", "the same report") == failed
+    again.wait(f"{STATUS} === 'Stopped'", "the same report")
+    assert again.run(REASONS) == page.run(REASONS) == {"Not an address: 1": "bob"}
+
+    early = upload(chromium, port, addresses[:50_000])  # it is stopped while its batch is filling
+    early.wait(f"{STATUS} === 'Verifying…'", "the batch has begun", 60)
+    early.run("document.querySelector('#stop').click()")
+    early.wait(f"{STATUS} === 'Stopped'", "the report", 120)
     service.terminate()
     service.wait(60)
     log = shell.run("cat log")
@@ -145,18 +172,21 @@ def test_stop_ends_an_import_on_sqlite_with_a_report(shell, cluster, chromium):
 def test_an_import_on_postgresql_survives_its_service_and_the_leader(
     shell, cluster, chromium, postgres
 ):
+    def status():
+        return postgres.execute("SELECT state ->> 'status' FROM imports").fetchall()
+
     service = serve(shell, port := cluster.ports.take())
-    rejected = ["<b>bob</b>", "zoë"]
-    addresses = [rejected[0], *(f"{number}@example.org" for number in range(50)), rejected[1]]
+    addresses = ["<b>bob</b>", *(f"{number}@example.org" for number in range(600)), "zoë@a.invalid"]
     page = upload(chromium, port, addresses)
-    page.wait(f"{VERIFIED} > 0", "progress", 60)
+    page.wait(f"{COUNTS}.includes('verified')", "progress", 60)
     shell.kill(service)
     cluster.wait_leader().kill()
-    assert postgres.execute("SELECT failed FROM imports").fetchall() == [(None,)]
+    assert status() == [("waiting",)]
     serve(shell, port)
-    page.wait(f"{STATUS}.startsWith('Finished: 50 verified')", "the report", 120)
-    assert page.run(FAILED) == rejected
-    assert postgres.execute("SELECT failed FROM imports").fetchall() == [(rejected,)]
+    page.wait(f"{STATUS} === 'Finished'", "the report", 180)
+    assert (page.run(COUNTS), page.run(ERROR)) == ("600 verified · 2 failed", "")
+    reasons = {"Not an address: 1": addresses[0], "The domain takes no mail: 1": addresses[-1]}
+    assert page.run(REASONS) == reasons and status() == [("finished",)]
 
 
 def test_each_committed_row_becomes_one_job(shell, cluster, token, postgres):
