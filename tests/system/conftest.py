@@ -19,6 +19,7 @@ DISK_FILES = {
     *("bad_days", "compaction", "crash", "damage", "damaged_maps", "disk", "disk_traffic"),
     *("full_disk", "map_moves", "memory", "nemesis", "power", "scrub", "storage_memory"),
     "unreadable",
+    "founding",  # before Linux 6.6, a tmpfs has no extended attributes for users
 }
 
 
