@@ -9,6 +9,7 @@
 #include "ipc/link_private.h"
 #include "procs/worker/apply/applier.h"
 #include "procs/worker/apply/backlog.h"
+#include "procs/worker/fetch.h"
 #include "procs/worker/place.h"
 #include "procs/worker/store/map_reserve.h"
 #include "procs/worker/store/store.h"
@@ -129,6 +130,8 @@ void worker_open_applier(struct worker *worker)
     if (error != 0)
         worker_fail(worker, "load", error);
     worker->applier.board = worker->board;
+    worker->applier.on_joined = fetch_joined;
+    worker->applier.arg = worker;
     applier_show_shared(&worker->applier); /* before a new generation lets gateways read the map */
     worker->applier.changes.retention_bytes = worker->retention_bytes;
     worker->shown_index = worker->applier.last_index;

@@ -25,6 +25,12 @@ struct map_observer {
 
 enum { MAP_COPY, MAP_COMPACTION, MAP_OBSERVERS };
 
+struct map_fetch_credit { /* map_fetch.c */
+    uint64_t keys;        /* that may still be fetched */
+    uint64_t reads;       /* of the thread from the disk, at polled_ns */
+    uint64_t polled_ns;
+};
+
 struct map {
     MDB_env *env;
     MDB_txn *txn; /* reader: kept and renewed; writer: the open one */
@@ -42,6 +48,7 @@ struct map {
     uint64_t changed;   /* records of the state, without "meta" */
     struct map_work work;
     struct map_meter meter;
+    struct map_fetch_credit fetch_credit;
     struct map_checksum checksum;       /* as of the last commit */
     uint64_t sum_change;                /* by the open transaction */
     uint32_t seeds[MAP_DATABASE_COUNT]; /* for map_checksum_of */

@@ -1,7 +1,8 @@
-/* shm.c - the records of items, queues and batches. */
+/* shm.c - the records of items, queues and batches, and LMDB's pages. */
 #include <stdlib.h>
 
 #include "base/bytes.h"
+#include "shm/map/map_pages.h"
 #include "shm/map/map_private.h"
 #include "shm/queue_batches.h"
 #include "shm/queue_items.h"
@@ -170,7 +171,104 @@ static void give_origins_and_uniques(void (*add)(struct slice seed))
     add(slice_of(record, sizeof(record)));
 }
 
+/* ---- LMDB's pages: the input is a map's file ---- */
+
+#define PAGE_BYTES 256
+#define FILE_PAGES 12
+#define FREE_WANTED 50
+
+struct search {
+    struct slice file;
+    uint8_t filler; /* after the end of each page */
+    unsigned announced;
+    uint64_t trace;
+};
+
+static void announce_pages(void *arg, uint64_t first, uint64_t count)
+{
+    struct search *search = arg;
+    CHECK(count > 0 && count <= search->file.len / PAGE_BYTES &&
+          first <= search->file.len / PAGE_BYTES - count);
+    CHECK(++search->announced < 4 * MAP_PAGES_DEPTH_MAX + 4 * FREE_WANTED);
+    search->trace = (search->trace * 31 + first) * 31 + count;
+}
+
+static bool read_page(void *arg, uint64_t number, unsigned level, uint8_t *out)
+{
+    const struct search *search = arg;
+    CHECK(number < search->file.len / PAGE_BYTES && level <= MAP_PAGES_DEPTH_MAX + 1);
+    memcpy(out, (const uint8_t *)search->file.data + number * PAGE_BYTES, PAGE_BYTES);
+    memset(out + PAGE_BYTES, search->filler, MAP_PAGES_BYTES_MAX - PAGE_BYTES);
+    return true;
+}
+
+static struct search search_pages(struct slice file, uint8_t filler)
+{
+    struct search search = {.file = file, .filler = filler};
+    const struct map_pages pages = {PAGE_BYTES, file.len / PAGE_BYTES, 0, announce_pages, read_page,
+                                    &search};
+    const struct map_tree tree = map_pages_find_tree(&pages, "values");
+    map_pages_follow_key(&pages, tree, slice_text("a"), 4ul * PAGE_BYTES);
+    map_pages_follow_key(&pages, tree, slice_text("large"), 4ul * PAGE_BYTES);
+    map_pages_announce_free(&pages, FREE_WANTED);
+    return search;
+}
+
+/* A search ends, stays within the file, and depends on no byte beyond a page. */
+static void try_pages(struct slice input)
+{
+    CHECK(search_pages(input, 0).trace == search_pages(input, 1).trace);
+}
+
+/* Appends a node to a branch (kind 1) or a leaf (2). head: its first six bytes. Returns where its
+ * value goes. */
+static uint8_t *add_node(uint8_t file[][PAGE_BYTES], unsigned number, uint8_t kind, uint64_t head,
+                         const char *key)
+{
+    uint8_t *page = file[number];
+    const size_t end = page[12] != 0 ? page[12] : 16, at = 32 + (end - 16) * 40;
+    const struct slice name = slice_text(key);
+    bytes_put_u64(page, number);
+    page[10] = kind;
+    page[12] = (uint8_t)(end + 2);
+    page[end] = (uint8_t)at;
+    bytes_put_u64(page + at, head | (uint64_t)name.len << 48);
+    memcpy(page + at + 8, name.data, name.len);
+    return page + at + 8 + name.len;
+}
+
+static void put_tree(uint8_t *out, uint8_t depth, uint8_t root)
+{
+    out[6] = depth;
+    out[40] = root;
+}
+
+static void give_pages(void (*add)(struct slice seed))
+{
+    const uint64_t large = 1ull << 32;
+    uint8_t file[FILE_PAGES][PAGE_BYTES] = {0};
+    bytes_put_u64(file[0] + 16, 0x1BEEFC0DE);
+    put_tree(file[0] + 40, 2, 8);
+    put_tree(file[0] + 88, 1, 2);
+    put_tree(add_node(file, 2, 2, 48, "values"), 2, 3);
+    add_node(file, 3, 1, 4, "");
+    add_node(file, 3, 1, 5, "k");
+    add_node(file, 4, 2, 10, "a");
+    add_node(file, 5, 2, 10, "k");
+    *add_node(file, 5, 2, large | 300, "large") = 6;
+    add_node(file, 8, 1, 9, "");
+    uint8_t *list = add_node(file, 9, 2, 24, "commit 1");
+    list[0] = 2;
+    list[8] = list[16] = 1;
+    *add_node(file, 9, 2, large | 328, "commit 2") = 10;
+    file[10][16] = 40; /* its list continues on the next page */
+    const struct slice seed = slice_of(file, sizeof(file));
+    CHECK(search_pages(seed, 0).announced == 2 + 2 + 3 + 3 + 2 + 3 + 40);
+    add(seed);
+}
+
 const struct fuzz_target fuzz_targets[] = {
+    {"pages", try_pages, give_pages},
     {"item", try_item, give_items},
     {"queue", try_queue, give_queues},
     {"batch", try_batch, give_batches},

@@ -7,6 +7,8 @@
  * one at a time copies stored data, and a follower needs one read index for all of them. A worker
  * that lags delays only the reads of its own map.
  */
+#include "procs/gateway/api/pipeline.h"
+
 #include "base/check.h"
 #include "base/clock.h"
 #include "procs/gateway/api/handlers.h"
@@ -64,6 +66,17 @@ static enum pipeline_line pipeline_line_of(const struct pipeline_call *call)
     if (!pipeline_is_read(call))
         return PIPELINE_WRITES;
     return call->route->worker == PROC_CACHEQ ? PIPELINE_CACHEQ : PIPELINE_STORAGE;
+}
+
+bool pipeline_call_after(const struct request *inner, unsigned places, const struct route **route,
+                         struct slice *target)
+{
+    const struct pipeline_call *call = inner->answered_arg;
+    if (places >= call->pipeline->calls + call->pipeline->count - call)
+        return false;
+    *route = call[places].route;
+    *target = call[places].target;
+    return true;
 }
 
 /* ---- the end of a call ---- */

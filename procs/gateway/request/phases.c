@@ -451,9 +451,10 @@ static void phase_handle(struct request *request)
 
 /* ---- 4. WAIT ---- */
 
-struct request_retry { /* the two waits after which a request starts again at READ */
+struct request_retry { /* the waits after which a request starts again at READ */
     struct read_wait read;
     struct step step;
+    struct wait turn;
 };
 
 static struct request_retry *request_retry(struct request *request)
@@ -533,6 +534,28 @@ void request_resume(struct request *request)
     }
     request_set_deadline(request, clock_boot_ns()); /* each step may wait for this long */
     request_run(request);
+}
+
+static void request_end_yield(void *arg)
+{
+    struct request *request = arg;
+    wait_end(&request->retry->turn);
+}
+
+static void request_on_next_turn(void *arg)
+{
+    request_end_yield(arg);
+    request_set_deadline(arg, clock_boot_ns());
+    request_run(arg);
+}
+
+void request_yield(struct request *request)
+{
+    static const struct wait_kind kind = {.cancel = request_end_yield,
+                                          .expire = request_on_next_turn};
+    struct wait *wait = &request_retry(request)->turn;
+    wait_begin(wait, &kind, request, request->shared->timers, 0);
+    request_await(request, wait);
 }
 
 static void request_on_step(void *arg)

@@ -20,6 +20,10 @@ void request_start(struct request *request, const char *allow);
  * deadline. Not from within the function that begins the wait. */
 void request_resume(struct request *request);
 
+/* For request_pause: the request reads again in the loop's next turn. Unlike a step of long work,
+ * this is never refused, and serves a client that has closed its end. */
+void request_yield(struct request *request);
+
 /* Ends the handle() of a row with ROUTE_BODY_FIRST: its read() follows, in this worker's map. */
 void request_read_next(struct request *request, enum proc worker, bool needs_time);
 

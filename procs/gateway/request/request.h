@@ -40,6 +40,8 @@ struct request_read { /* how the maps are read for it (cluster/reads.h) */
     bool has_read_fn;      /* the row has a read(), and it is known which map that reads */
     bool needs_time;       /* read() compares deadlines */
     enum proc obstacle;    /* whose map could not be read last time */
+    unsigned fetch_level;  /* for the next round of api/fetch.h */
+    bool is_fetched;       /* no further round is needed */
 };
 
 struct request_write { /* state of a write between its body and its response (write.h) */

@@ -302,6 +302,8 @@ static int applier_run_pieces(struct applier *applier, const struct msg_apply *e
     int error = pieces_join(&applier->pieces, applier->txn, run, &bytes, &result->error);
     if (error != 0 || result->error != 0)
         return error;
+    if (applier->on_joined != NULL)
+        applier->on_joined(applier->arg, bytes);
     if (command_is_wrapper(command_operation(bytes)) && command_decode(&command, bytes) == 0 &&
         applier_knows(applier, &command))
         return applier_run_idempotent(applier, entry, &command, result);

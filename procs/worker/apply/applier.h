@@ -81,6 +81,9 @@ struct applier {
     struct backlog redo; /* copies of all entries of the open transaction, or none */
     size_t bytes;
     struct board *board; /* may be NULL */
+    /* Shows a command that has come in pieces, before it is applied. May be NULL. */
+    void (*on_joined)(void *arg, struct slice command);
+    void *arg;
 };
 
 int applier_open(struct applier *applier, struct map *map, const struct worker_kind *kind);

@@ -1,0 +1,109 @@
+/* fetch.c - finds the keys of entries, and fetches them in rounds. */
+#include "procs/worker/fetch.h"
+
+#include <sys/param.h>
+
+#include "base/clock.h"
+#include "ipc/transaction.h"
+#include "procs/worker/place.h"
+#include "shm/map/map_fetch.h"
+
+#define FETCH_KEYS_MAX 1024 /* a batch; more could push each other out of a small page cache */
+#define FETCH_NS (50 * NS_PER_MS)
+
+struct fetch_round {
+    struct worker *worker;
+    struct map_fetch pages;
+    uint64_t heartbeat_ns; /* when the next one is due */
+};
+
+bool fetch_is_due(struct worker *worker)
+{
+    return worker->kind->database_of != NULL && worker->stream == STREAM_FLOWING &&
+           place_is_on_disk(worker) && map_fetch_is_due(worker->map);
+}
+
+/* A slow disk may need seconds for the keys of one entry. A worker that gets from key to key does
+ * not hang, and applying them must not have less time than it would without the fetch. */
+static void fetch_key(struct fetch_round *round, enum map_database database,
+                      const struct scope *scope, struct slice key)
+{
+    if (round->pages.keys >= FETCH_KEYS_MAX)
+        return;
+    map_fetch_key(&round->pages, database, scope, key);
+    if (clock_boot_ns() < round->heartbeat_ns)
+        return;
+    process_send(&round->worker->process, PROC_CONTROL_HEARTBEAT);
+    round->heartbeat_ns = clock_boot_ns() + FETCH_NS;
+}
+
+static void fetch_call(struct fetch_round *round, struct slice bytes)
+{
+    const int operation = command_operation(bytes);
+    enum map_database database;
+    struct command command;
+    struct slice key, value;
+
+    if (!round->worker->kind->database_of(operation, &database) ||
+        command_decode(&command, bytes) != 0)
+        return;
+    if (command.key.len > 0)
+        fetch_key(round, database, &command.scope, command.key);
+    while (command_is_batch(operation) && command_item(&command, &key, &value))
+        fetch_key(round, database, &command.scope, key);
+}
+
+static void fetch_command(struct fetch_round *round, struct slice bytes)
+{
+    const struct slice inner = command_inner(bytes);
+    struct command part;
+    struct slice call;
+
+    if (command_operation(inner) != COMMAND_TRANSACTION) {
+        fetch_call(round, inner);
+    } else if (command_decode(&part, inner) == 0) {
+        while (round->pages.keys < FETCH_KEYS_MAX && transaction_next(&part.calls, &call))
+            fetch_call(round, call);
+    }
+}
+
+/* Takes items until they have `keys` keys, at least one item. Returns how many keys they have. */
+static unsigned fetch_items(struct worker *worker, struct backlog_item *first, unsigned keys)
+{
+    struct fetch_round round = {worker, .heartbeat_ns = clock_boot_ns() + FETCH_NS};
+    unsigned level = 0;
+
+    do {
+        map_fetch_begin(&round.pages, worker->map, level);
+        struct backlog_item *item = first;
+        do {
+            if (item->type == MSG_APPLY)
+                fetch_command(&round, item->apply.command);
+            item->is_fetched = true;
+            item = item->next;
+        } while (item != NULL && round.pages.keys < keys);
+        if (level == 0)
+            map_fetch_free_pages(&round.pages);
+        level = round.pages.missing_level;
+    } while (level != 0);
+    return round.pages.keys;
+}
+
+void fetch_backlog(struct worker *worker)
+{
+    const uint64_t begun_ns = clock_boot_ns();
+    const unsigned keys = fetch_items(worker, worker->backlog.first, worker->fetch_keys);
+    const uint64_t fitting_keys = keys * FETCH_NS / (clock_boot_ns() - begun_ns + 1);
+
+    /* A fetch that was short of keys shows little, and a quick one may have found them cached. */
+    if (keys >= worker->fetch_keys || fitting_keys < keys)
+        worker->fetch_keys = (unsigned)MIN(fitting_keys, MIN(2 * keys, FETCH_KEYS_MAX));
+}
+
+void fetch_joined(void *worker, struct slice command)
+{
+    struct backlog_item item = {.type = MSG_APPLY, .apply.command = command};
+
+    if (fetch_is_due(worker))
+        (void)fetch_items(worker, &item, 0);
+}
