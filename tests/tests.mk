@@ -493,10 +493,12 @@ bench-aged: all
 	$(Q)INSI_BUILD=$(abspath $(or $(INSI_BUILD),$(BUILD))) /usr/bin/python3 tests/bench/aged.py \
 	    $(BENCH_ARGS)
 
-## make bench-crash   the worst start after kill -9, with ten million keys (BENCH_ARGS=--help)
-.PHONY: bench-crash
-bench-crash: all
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/crash.py $(BENCH_ARGS)
+## make bench-scale   one and ten million keys, warm and cold, beside etcd and NATS (BENCH_ARGS=--help)
+## make bench-crash   only its worst start of INSI after kill -9, with ten million keys
+.PHONY: bench-scale bench-crash
+bench-crash: SCALE_ARGS := --systems insi --keys 10000000 --seconds 0
+bench-scale bench-crash: all $(BENCH_CLIENTS)
+	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/scale.py $(SCALE_ARGS) $(BENCH_ARGS)
 
 ## make bench-transactions  what transactions cost next to plain writes (BENCH_ARGS=--help)
 bench-transactions: deps-bench

@@ -61,6 +61,7 @@ static void publish(struct bench *bench, struct publisher *publisher, uint64_t n
     struct wire_words words = bench->words;
     char key[64];
 
+    words.connection = (unsigned)(publisher - bench->publishers);
     if (bench->keys > 0) {
         snprintf(key, sizeof(key), "%s%011llu", words.topic,
                  (unsigned long long)rng_below(&bench->rng, bench->keys));
@@ -237,7 +238,7 @@ static void open_all(struct bench *bench)
         CHECK(epoll_ctl(bench->epoll, EPOLL_CTL_ADD, publisher->fd, &event) == 0);
         if (bench->wire->greet) {
             buf_clear(&bench->request);
-            bench->wire->greet(&bench->request);
+            bench->wire->greet(&bench->request, &(struct wire_words){.connection = i});
             CHECK(client_send(publisher->fd, buf_slice(&bench->request)));
         } else {
             is_ready(bench);

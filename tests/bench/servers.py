@@ -22,6 +22,10 @@ def version(program):
     return re.search(r"\d+\.\d+\.\d+", subprocess.check_output([path, "--version"], text=True))[0]
 
 
+def nats_can_sync():
+    return tuple(map(int, version("nats-server").split("."))) >= (2, 10)
+
+
 def launch(command, folder):
     return subprocess.Popen(
         ["setpriv", "--pdeathsig", "KILL", *command],
@@ -99,7 +103,7 @@ class JetStream:
         self.hosts = Hosts(network)
 
     def start(self):
-        self.syncs = tuple(map(int, version("nats-server").split("."))) >= (2, 10)
+        self.syncs = nats_can_sync()
         self.ports = Ports()
         scratch = os.environ.get("INSI_TEST_TMP")
         self.folder = tempfile.mkdtemp(prefix="insi-bench-nats-", dir=scratch)

@@ -59,13 +59,17 @@ class Target:
     note: Callable[[], str] = lambda: ""
 
 
-def fill(port: int, token: str | None, keys: int, size: int, send: Callable) -> None:
+def fill(
+    port: int, token: str | None, keys: int, size: int, send: Callable, prefix: str = "k"
+) -> None:
     """Calls send(client, keys) for batches of this size, over a few connections."""
 
     def part(first: int) -> None:
         with contextlib.closing(Client(port, token, timeout=120)) as client:
             for begin in range(first * size, keys, 4 * size):
-                batch = [f"k{number:011}" for number in range(begin, min(begin + size, keys))]
+                batch = [
+                    f"{prefix}{number:011}" for number in range(begin, min(begin + size, keys))
+                ]
                 while (answer := send(client, batch)).status in (429, 503):
                     time.sleep(float(answer.headers.get("retry-after", 1)))
                 expect(answer, 200)
@@ -101,8 +105,8 @@ def describe_map(node: Node) -> str:
     return f"{path.stat().st_blocks * 512 >> 20} MiB {place}"
 
 
-def drop_page_cache(node: Node) -> None:
-    for path in Path(node.data).rglob("*"):
+def drop_page_cache(folder: str) -> None:
+    for path in Path(folder).rglob("*"):
         if path.is_file():
             with path.open("rb") as file:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
@@ -111,7 +115,7 @@ def drop_page_cache(node: Node) -> None:
 def restart_cold(cluster: Cluster) -> None:
     for node in cluster.nodes:
         node.stop()
-        drop_page_cache(node)
+        drop_page_cache(node.data)
     cluster.start()
 
 
@@ -185,19 +189,19 @@ def insi(nodes: int, keys: int, options: argparse.Namespace, **settings: Any) ->
         finish(cluster)
 
 
-@contextlib.contextmanager
-def etcd(nodes: int, keys: int, _options: argparse.Namespace) -> Iterator[Target]:
+def etcd_put(client: Client, keys: list[str], value: str) -> Any:
     def encode(text: str) -> str:
         return base64.b64encode(text.encode()).decode()
 
-    def send(client: Client, batch: list[str]) -> object:
-        puts = [{"request_put": {"key": encode(key), "value": value}} for key in batch]
-        return client.call("POST", "/v3/kv/txn", {"success": puts}, base="")
+    puts = [{"request_put": {"key": encode(key), "value": encode(value)}} for key in keys]
+    return client.call("POST", "/v3/kv/txn", {"success": puts}, base="")
 
-    value = encode("x" * VALUE_BYTES)
+
+@contextlib.contextmanager
+def etcd(nodes: int, keys: int, _options: argparse.Namespace) -> Iterator[Target]:
     server = Etcd(nodes).start()
     try:
-        fill(server.port, None, keys, 128, send)
+        fill(server.port, None, keys, 128, lambda db, batch: etcd_put(db, batch, "x" * VALUE_BYTES))
         until(server.find_leader, "etcd has a leader", 30, 0.05)
         yield Target("etcd", server.port, "", server.folder)
     finally:

@@ -159,7 +159,7 @@ static enum wire_unit insi_answer(struct slice bytes, bool *greeted, size_t *use
     return begins(bytes, "HTTP/1.1 200") ? WIRE_DONE : WIRE_REFUSED;
 }
 
-/* ---- writes of values to INSI ---- */
+/* ---- values of INSI ---- */
 
 static void watch_publish(struct buf *out, const struct wire_words *words, struct slice data)
 {
@@ -170,7 +170,16 @@ static void watch_publish(struct buf *out, const struct wire_words *words, struc
     insi_post(out, "/db/api/v1/set", words->token, body, data);
 }
 
-/* ---- writes to etcd, over its HTTP/JSON gateway ---- */
+static void insi_get(struct buf *out, const struct wire_words *words, struct slice data)
+{
+    (void)data;
+    CHECK(buf_printf(out,
+                     "GET /db/api/v1/get?key=%s HTTP/1.1\r\nHost: localhost\r\n"
+                     "Authorization: Bearer %s\r\n\r\n",
+                     words->topic, words->token) == 0);
+}
+
+/* ---- values of etcd, over its HTTP/JSON gateway ---- */
 
 /* The body has the topic in base64 between `before` and `after`. */
 static void etcd_post(struct buf *out, const char *path, const char *before,
@@ -195,6 +204,12 @@ static void etcd_publish(struct buf *out, const struct wire_words *words, struct
     value[len] = '\0';
     snprintf(body, sizeof(body), "\",\"value\":\"%s\"}", value);
     etcd_post(out, "/v3/kv/put", "{\"key\":\"", words, body);
+}
+
+static void etcd_get(struct buf *out, const struct wire_words *words, struct slice data)
+{
+    (void)data;
+    etcd_post(out, "/v3/kv/range", "{\"key\":\"", words, "\"}");
 }
 
 /* ---- Redis: arrays of bulk strings ---- */
@@ -270,8 +285,9 @@ static void nats_subscribe(struct buf *out, const struct wire_words *words)
           0);
 }
 
-static void nats_greet(struct buf *out)
+static void nats_greet(struct buf *out, const struct wire_words *words)
 {
+    (void)words;
     CHECK(buf_append_text(out, "CONNECT {\"verbose\":true}\r\n") == 0);
 }
 
@@ -332,6 +348,40 @@ static enum wire_unit nats_answer(struct slice bytes, bool *greeted, size_t *use
     return WIRE_READY;
 }
 
+/* ---- the key-value bucket "values" of NATS, which replies to a subject for each connection ---- */
+
+static void bucket_greet(struct buf *out, const struct wire_words *words)
+{
+    CHECK(buf_printf(out, "CONNECT {\"verbose\":false,\"headers\":true}\r\nSUB to.%u 1\r\nPING\r\n",
+                     words->connection) == 0);
+}
+
+static void bucket_set(struct buf *out, const struct wire_words *words, struct slice data)
+{
+    CHECK(buf_printf(out, "PUB $KV.values.%s to.%u %zu\r\n%.*s\r\n", words->topic,
+                     words->connection, data.len, (int)data.len, text_of(data)) == 0);
+}
+
+static void bucket_get(struct buf *out, const struct wire_words *words, struct slice data)
+{
+    (void)data;
+    CHECK(buf_printf(out, "PUB $JS.API.DIRECT.GET.KV_values.$KV.values.%s to.%u 0\r\n\r\n",
+                     words->topic, words->connection) == 0);
+}
+
+/* A failed read has a status after the version, and a failed write begins with its error. */
+static enum wire_unit bucket_answer(struct slice bytes, bool *greeted, size_t *used)
+{
+    struct slice reply;
+
+    const enum wire_unit unit = begins(bytes, "HMSG ") && line_len(bytes) > 0
+                                    ? nats_message(bytes, line_len(bytes), used, &reply)
+                                    : nats_next(bytes, greeted, used, &reply);
+    if (unit != WIRE_EVENT)
+        return unit;
+    return begins(reply, "NATS/1.0\r\n") || begins(reply, "{\"stream\"") ? WIRE_DONE : WIRE_REFUSED;
+}
+
 /* ---- all of them ---- */
 
 static const struct wire wires[] = {
@@ -344,6 +394,10 @@ static const struct wire wires[] = {
      insi_answer},
     {"watch", .publish = watch_publish, .answer = insi_answer},
     {"etcd", .publish = etcd_publish, .answer = insi_answer},
+    {"insi-get", .publish = insi_get, .answer = insi_answer},
+    {"etcd-get", .publish = etcd_get, .answer = insi_answer},
+    {"bucket", {"PONG\r\n", 6}, NULL, bucket_greet, bucket_set, NULL, bucket_answer},
+    {"bucket-get", {"PONG\r\n", 6}, NULL, bucket_greet, bucket_get, NULL, bucket_answer},
     {"redis", {"", 0}, redis_subscribe, NULL, redis_publish, redis_next, redis_answer},
     {"nats", {"PONG\r\n", 6}, nats_subscribe, nats_greet, nats_publish, nats_next, nats_answer},
 };

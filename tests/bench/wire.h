@@ -11,7 +11,8 @@
 
 struct wire_words {
     const char *topic;
-    const char *token; /* INSI alone */
+    const char *token;   /* INSI alone */
+    unsigned connection; /* a publisher's number */
 };
 
 enum wire_unit {
@@ -30,7 +31,7 @@ struct wire {
     struct slice pong;
     /* What is sent first. greet may be NULL: a publisher has nothing to wait for. */
     void (*subscribe)(struct buf *out, const struct wire_words *words);
-    void (*greet)(struct buf *out);
+    void (*greet)(struct buf *out, const struct wire_words *words);
     void (*publish)(struct buf *out, const struct wire_words *words, struct slice data);
     /* The first unit of what a subscriber (next) or a publisher (answer) received: its bytes in
      * *used, of an event all of it in *event. greeted: false at first, the protocol's own. */
@@ -38,8 +39,9 @@ struct wire {
     enum wire_unit (*answer)(struct slice bytes, bool *greeted, size_t *used);
 };
 
-/* "insi", "redis" and "nats" are about events. "watch" (INSI) and "etcd" only publish: they set the
- * topic, which is a key. NULL: none of them. */
+/* "insi", "redis" and "nats" are about events. "watch" (INSI), "etcd" and "bucket" (NATS) only
+ * publish: they set the topic, which is a key. "insi-get", "etcd-get" and "bucket-get" read it
+ * instead. NULL: none of them. */
 const struct wire *wire_find(const char *name);
 
 #endif
