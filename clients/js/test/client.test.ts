@@ -192,7 +192,7 @@ describe("arguments", () => {
     const db = client();
     const unguarded = new Set<string>();
     const objects = [db, db.cache, db.counters, db.blobs, db.admin, db.counter("n"), db.tx()];
-    for (const object of [...objects, db.queue("q")]) {
+    for (const object of [...objects, db.queue("q"), db.batch("b")]) {
       for (
         let at = object as object;
         (at = Object.getPrototypeOf(at) as object) !== Object.prototype;
@@ -203,7 +203,7 @@ describe("arguments", () => {
         }
       }
     }
-    const internal = ["adopt", "changesQueue", "prepare", "seal", "send"];
+    const internal = ["adopt", "changesQueue", "include", "prepare", "seal", "send"];
     expect(unguarded).toEqual(new Set(["close", ...internal]));
   });
 

@@ -502,6 +502,7 @@ def test_a_mistake_with_a_batch_or_a_rate_names_its_argument(db):
     for argument, mistake in [
         ("name", lambda: db.batch(None)),
         ("then", lambda: db.batch("other").begin(then=None)),
+        ("seal_after", lambda: db.batch("other").begin(then="final", seal_after="1h")),
         ("queue", lambda: batch.push(None, "x")),
         ("values", lambda: batch.push_many("jobs", "abc")),
         ("values", lambda: batch.push_many("jobs", None)),

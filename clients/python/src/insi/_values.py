@@ -70,6 +70,8 @@ def renewable(name: str, duration: Duration) -> float:
 
 def positive(name: str, duration: Duration | None) -> float | None:
     """The seconds of an option that would otherwise fail only when a job has run."""
+    if isinstance(duration, str):
+        raise TypeError(f"{name} must be a number of seconds or a timedelta: {duration!r}")
     if duration is not None and not 0 < seconds(duration) < math.inf:
         raise ValueError(f"{name} must be a duration above 0 seconds: {duration!r}")
     return None if duration is None else seconds(duration)
