@@ -23,18 +23,23 @@ bool fetch_is_due(struct worker *worker)
            place_is_on_disk(worker) && map_fetch_is_due(worker->map);
 }
 
-/* A slow disk may need seconds for the keys of one entry. A worker that gets from key to key does
- * not hang, and applying them must not have less time than it would without the fetch. */
-static void fetch_key(struct fetch_round *round, enum map_database database,
-                      const struct scope *scope, struct slice key)
+/* A slow disk may need seconds for one fetch. A worker that gets from page to page does not hang,
+ * and applying the entries must not have less time than it would without the fetch. */
+static void fetch_on_page(void *arg)
 {
-    if (round->pages.keys >= FETCH_KEYS_MAX)
-        return;
-    map_fetch_key(&round->pages, database, scope, key);
+    struct fetch_round *round = arg;
+
     if (clock_boot_ns() < round->heartbeat_ns)
         return;
     process_send(&round->worker->process, PROC_CONTROL_HEARTBEAT);
     round->heartbeat_ns = clock_boot_ns() + FETCH_NS;
+}
+
+static void fetch_key(struct fetch_round *round, enum map_database database,
+                      const struct scope *scope, struct slice key)
+{
+    if (round->pages.keys < FETCH_KEYS_MAX)
+        map_fetch_key(&round->pages, database, scope, key);
 }
 
 static void fetch_call(struct fetch_round *round, struct slice bytes)
@@ -75,6 +80,8 @@ static unsigned fetch_items(struct worker *worker, struct backlog_item *first, u
 
     do {
         map_fetch_begin(&round.pages, worker->map, level);
+        round.pages.on_page = fetch_on_page;
+        round.pages.arg = &round;
         struct backlog_item *item = first;
         do {
             if (item->type == MSG_APPLY)

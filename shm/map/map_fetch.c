@@ -45,6 +45,8 @@ static void fetch_announce(void *arg, uint64_t first, uint64_t count)
     const struct map_fetch *fetch = arg;
     const size_t page_bytes = fetch->pages.page_bytes;
 
+    if (fetch->on_page != NULL)
+        fetch->on_page(fetch->arg);
     (void)posix_fadvise(map_fd(fetch->map), (off_t)(first * page_bytes),
                         (off_t)(count * page_bytes), POSIX_FADV_WILLNEED);
 }

@@ -24,6 +24,9 @@
 struct map_fetch {          /* one round */
     unsigned keys;          /* so far */
     unsigned missing_level; /* for the next round; 0: none is needed */
+    /* May be set after map_fetch_begin. Called before each page, which may take a while. */
+    void (*on_page)(void *arg);
+    void *arg;
     /* private to map_fetch.c */
     struct map *map;
     struct map_pages pages;

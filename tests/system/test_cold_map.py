@@ -1,5 +1,7 @@
 """If storage's map is not in the page cache, the disk reads the pages of many keys together."""
 
+import http.client
+import json
 import os
 import signal
 import socket
@@ -102,6 +104,30 @@ def test_the_gateway_fetches_for_all_reads_of_values_and_counters(make_cold):
             with fetching(node, "gateway", "pipeline") as keys:
                 found = pipeline(root, [{"call": f"{path}?key={key}"} for key in keys])
                 assert [item[field] for item in found] == [value] * COUNT
+
+
+@pytest.mark.root
+def test_only_one_request_of_a_turn_fetches_for_its_later_calls(make_cold):
+    """On a slow disk, all of them together would outlast a heartbeat."""
+    node = make_cold("later")
+    with closing(node.root()) as root:
+        expect(root.post("/batchget", {"keys": names("first")}), 200)
+    connections = [http.client.HTTPConnection(node.http_host, node.http_port) for _ in range(12)]
+    for connection in connections:
+        connection.request("GET", f"{BASE}/healthz")
+        connection.getresponse().read()
+    _, before = faults_and_reads(node, "gateway")
+    node.signal_worker("gateway", signal.SIGSTOP)
+    for number, connection in enumerate(connections):
+        gets = [{"call": "/get", "key": key} for key in names("later")[number::12]]
+        body = json.dumps({"do": [{"call": "/refused"}, *gets]})
+        token = {"Authorization": node.settings.root_token()}
+        connection.request("POST", f"{BASE}/transaction", body.encode(), token)
+    node.signal_worker("gateway", signal.SIGCONT)
+    for connection in connections:
+        with closing(connection):
+            assert connection.getresponse().status == 400
+    assert 0 < faults_and_reads(node, "gateway")[1] - before < COUNT * 3 // 4
 
 
 def read_in_pieces(root, keys):

@@ -12,6 +12,23 @@ static bool fetch_is_on_disk(const struct request *request)
     return board_read_place(request->shared->board, PROC_STORAGE) == BOARD_PLACE_DISK;
 }
 
+static void fetch_end_turn(void *wait)
+{
+    wait_end(wait);
+}
+
+/* Only one request in each turn may begin to fetch for its later calls. Many pipelines or
+ * transactions could otherwise give a slow disk more work at once than a heartbeat can wait for. */
+static bool fetch_take_turn(struct request_shared *shared)
+{
+    static const struct wait_kind kind = {.cancel = fetch_end_turn, .expire = fetch_end_turn};
+
+    if (wait_is_open(&shared->fetch_turn))
+        return false;
+    wait_begin(&shared->fetch_turn, &kind, &shared->fetch_turn, shared->timers, 0);
+    return true;
+}
+
 /* ---- reads ---- */
 
 static bool fetch_begin(const struct request *request, struct map *map, struct map_fetch *fetch)
@@ -57,7 +74,9 @@ bool fetch_key_defers(struct request *request, struct map *map, enum map_databas
     if (!fetch_begin(request, map, &fetch))
         return false;
     map_fetch_key(&fetch, database, &request->who.scope, key);
-    if (request->outer != NULL && (fetch.missing_level > 0 || request->read.fetch_level > 0)) {
+    if (request->outer != NULL && request->read.fetch_level == 0 && fetch.missing_level > 0)
+        request->read.fetches_ahead = fetch_take_turn(request->shared);
+    if (request->read.fetches_ahead) {
         for (unsigned i = 1; i < FETCH_CALLS && pipeline_call_after(request, i, &route, &target);
              i++)
             fetch_call(&fetch, &request->who.scope, route, target);
@@ -80,7 +99,7 @@ bool fetch_keys_defers(struct request *request, struct map *map, enum map_databa
 /* ---- transactions ---- */
 
 struct fetch_calls {
-    const struct scope *scope;
+    const struct request *request;
     const struct json_value *first, *end;
 };
 
@@ -97,6 +116,7 @@ static int fetch_visit_calls(struct map *map, MDB_txn *txn, void *arg)
 {
     const struct fetch_calls *calls = arg;
     struct map_fetch fetch = {0};
+    bool has_turn = false;
     struct slice key;
 
     (void)txn;
@@ -106,8 +126,12 @@ static int fetch_visit_calls(struct map *map, MDB_txn *txn, void *arg)
         const struct json_value *call = calls->first;
         map_fetch_begin(&fetch, map, fetch.missing_level);
         for (unsigned i = 0; i < FETCH_CALLS && call < calls->end; i++, call = json_next(call)) {
-            if (fetch_is_measured(call, &key))
-                map_fetch_key(&fetch, MAP_VALUES_DB, calls->scope, key);
+            if (!fetch_is_measured(call, &key))
+                continue;
+            if (!has_turn && !fetch_take_turn(calls->request->shared))
+                return 0;
+            has_turn = true;
+            map_fetch_key(&fetch, MAP_VALUES_DB, &calls->request->who.scope, key);
         }
     } while (fetch.missing_level != 0);
     return 0;
@@ -116,7 +140,7 @@ static int fetch_visit_calls(struct map *map, MDB_txn *txn, void *arg)
 void fetch_transaction_calls(struct request *request, const struct json_value *first,
                              const struct json_value *end)
 {
-    struct fetch_calls calls = {&request->who.scope, first, end};
+    struct fetch_calls calls = {request, first, end};
 
     if (fetch_is_on_disk(request))
         (void)read_now(request_reads(request->shared, PROC_STORAGE), READ_STALE, 0,

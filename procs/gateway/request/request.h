@@ -41,6 +41,7 @@ struct request_read { /* how the maps are read for it (cluster/reads.h) */
     bool needs_time;       /* read() compares deadlines */
     enum proc obstacle;    /* whose map could not be read last time */
     unsigned fetch_level;  /* for the next round of api/fetch.h */
+    bool fetches_ahead;    /* for the later calls of its pipeline, too */
     bool is_fetched;       /* no further round is needed */
 };
 
