@@ -67,16 +67,19 @@ def test_an_absent_member_has_as_much_log_as_without_them(make_three):
     three = make_three(**SETTINGS)
     due = fill(three)
     leader = three.wait_leader()
-    absent = three.followers(leader)[0]
+    absent, other = three.followers(leader)
+    missed = update(leader, 0)
     assert absent.stop() == 0
 
     def make_early_snapshot(value):
         index = update(leader, 0)
         update(leader, due + 2 * BATCH, value)
-        return wait_for_snapshot_after(leader, index)
+        return min(wait_for_snapshot_after(node, index) for node in (leader, other))
 
-    for _ in range(3):
+    for _ in range(4):
         last = make_early_snapshot("")
+    for node in leader, other:  # either may lead when the member returns
+        assert all(int(cut.fields["index"]) <= missed for cut in node.log.so_far("log_cut"))
     absent.start()
     three.wait_equal()
     assert absent.log.lacks("snapshot_received")
