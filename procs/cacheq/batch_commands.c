@@ -155,7 +155,7 @@ static int batches_cancel_part(struct cacheq *cacheq, const struct apply_context
     return error != 0 ? error : queues_put(cacheq, context->txn, &batch->scope, part.queue, &queue);
 }
 
-/* Pushes the final job, whose value is the name of the batch-> No limit can refuse that. */
+/* Pushes the final job, whose value is the name of the batch. No limit can refuse that. */
 static int batches_end(struct cacheq *cacheq, const struct apply_context *context,
                        struct batch_view *batch)
 {
