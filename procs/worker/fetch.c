@@ -99,7 +99,8 @@ static unsigned fetch_items(struct worker *worker, struct backlog_item *first, u
 void fetch_backlog(struct worker *worker)
 {
     const uint64_t begun_ns = clock_boot_ns();
-    const unsigned keys = fetch_items(worker, worker->backlog.first, worker->fetch_keys);
+    /* Each fetch follows a commit, so it must not end at each entry that has no key. */
+    const unsigned keys = fetch_items(worker, worker->backlog.first, MAX(worker->fetch_keys, 1));
     const uint64_t fitting_keys = keys * FETCH_NS / (clock_boot_ns() - begun_ns + 1);
 
     /* A fetch that was short of keys shows little, and a quick one may have found them cached. */

@@ -1,8 +1,9 @@
 /* worker_state.h - what the files of a state worker's process share. Only the loop's thread uses
  * it.
  *
- * Each file calls only those before it: place.c, fetch.c, worker.c, sweeper.c, results.c, commit.c, then
- * siblings.c, gateways.c, worker_compaction.c, worker_snapshots.c, writeback.c, stream.c and run.c.
+ * Each file calls only those before it: place.c, fetch.c, worker.c, sweeper.c, results.c,
+ * commit.c, then siblings.c, gateways.c, worker_compaction.c, worker_snapshots.c, writeback.c,
+ * stream.c and run.c.
  */
 #ifndef INSI_PROCS_WORKER_WORKER_STATE_H
 #define INSI_PROCS_WORKER_WORKER_STATE_H

@@ -156,3 +156,14 @@ def test_storage_fetches_for_all_writes_of_values_and_counters(make_cold):
         for kind in "single", "batch", "transaction":
             found = expect(root.post("/batchget", {"keys": names(kind)}), 200).data
             assert {item["data"] for item in found} == {"new"}
+
+
+def test_entries_without_keys_to_fetch_still_share_commits(make_cold):
+    node = make_cold()
+    path = Path(maps.folder(node), "values.mdb")
+    with closing(node.root()) as root:
+        fence = expect(root.post("/lock/acquire", {"key": "a", "ttl": 600}), 200).json["fence"]
+        calls = [{"call": "/lock/renew", "body": {"key": "a", "fence": fence, "ttl": 600}}] * 500
+        before = maps.commits_at(path)
+        pipeline(root, calls)
+        assert 0 < maps.commits_at(path) - before < len(calls) / 4

@@ -36,6 +36,10 @@ def free_bytes_at(path):
     return _stat(path, "Free pages", "-f") * os.sysconf("SC_PAGESIZE")
 
 
+def commits_at(path):
+    return _stat(path, "Last transaction ID", "-e")
+
+
 def _stat(path, name, *options):
     run = subprocess.run(
         ["mdb_stat", "-n", *options, path],
