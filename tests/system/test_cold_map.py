@@ -1,5 +1,6 @@
 """If storage's map is not in the page cache, the disk reads the pages of many keys together."""
 
+import errno
 import http.client
 import json
 import os
@@ -29,12 +30,22 @@ def fill(root, kind):
     expect(root.post("/transaction", {"do": adds}), 200)
 
 
+def skip_without_nowait(file):
+    try:
+        os.preadv(file.fileno(), [bytearray(1)], 0, os.RWF_NOWAIT)
+    except OSError as error:
+        if error.errno == errno.EOPNOTSUPP:
+            pytest.skip("nothing is fetched on this file system: set INSI_TEST_TMP to another")
+        assert error.errno == errno.EAGAIN
+
+
 def drop_from_cache(node):
     """The kernel keeps the pages that a process has mapped."""
     for worker in "storage", "gateway":
         node.restart_worker(worker, signal.SIGTERM)
     node.wait_started()
     with Path(maps.folder(node), "values.mdb").open("rb") as file:
+        skip_without_nowait(file)
         os.fsync(file.fileno())
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 

@@ -1,8 +1,10 @@
 /* Fetching the pages of many keys from a real LMDB file that is not in memory. */
 #include <criterion/criterion.h>
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -102,10 +104,19 @@ static unsigned fetch_drawn(bool is_for_writes)
     return rounds;
 }
 
+static bool knows_nowait(void)
+{
+    char byte;
+    const struct iovec first = {&byte, 1};
+    return preadv2(map_fd(random_map), &first, 1, 0, RWF_NOWAIT) >= 0 || errno != EOPNOTSUPP;
+}
+
 static void fill(void)
 {
     random_seed(1);
     cr_assert_eq(map_open_writer(&random_map, random_folder, MAP_VALUES), 0);
+    if (!knows_nowait())
+        cr_skip_test("nothing is fetched on the file system of /tmp");
     put(NULL, KEYS);
     random_map_forget();
     draw(KEYS);
