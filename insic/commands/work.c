@@ -227,6 +227,7 @@ static int work_await_job(struct work *work)
     for (uint64_t failures = 0; !child_is_stopping();) {
         json_t *refusal = NULL;
         uint64_t begin_ms = clock_boot_ms();
+        const bool was_limited = work->is_limited;
         int error = work_pop(work, &refusal);
         bool has_failed = error != 0 && !client_refusal_is(refusal, "QUEUE_EMPTY");
         bool continues = has_failed ? work_report(work, error, refusal) : error != 0;
@@ -235,7 +236,8 @@ static int work_await_job(struct work *work)
             work_report_success(work);
         if (!continues)
             return error;
-        if (work->is_burst && !has_failed && !work->is_limited) {
+        /* After a wait, the reason is missing if a turn has just come. So that pop is repeated. */
+        if (work->is_burst && !has_failed && !was_limited && !work->is_limited) {
             if (!work_rest(work, ++failures))
                 break;
             continue;

@@ -198,6 +198,16 @@ def test_a_burst_names_the_limit_and_the_blocked_jobs(work, api, insic):
     assert insic("work", "q", "--burst", "--", "true").error == ""
 
 
+def test_a_burst_takes_a_turn_that_comes_just_after_its_wait(insic):
+    """The node looks for the reason after the wait, when the limit may hold nothing back."""
+    limited = answer(404, error_type="QUEUE_EMPTY", message="no", reason="rate_limit")
+    empty = refusal(404, "QUEUE_EMPTY")
+    with Script(insic, pop=[limited, empty, popped(), empty]) as server:
+        run = insic("work", "q", "--burst", "--", "cat")
+    assert (run.status, run.text) == (0, "v")
+    assert [pop.json["wait"] for pop in server.calls("pop")] == [0, 1, 0, 0]
+
+
 def test_each_line_names_the_queue_and_the_job(insic):
     script = "sleep 60 & exit 1"
     with (
