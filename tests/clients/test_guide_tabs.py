@@ -17,6 +17,7 @@ import pytest
 from guide_tabs import BUILDERS, SECTIONS, name_of
 from test_guide import counter, lengths, python
 
+from harness.batches import begin
 from harness.client import Client, expect
 from harness.node import Node
 from harness.shell import Shell, scripts
@@ -390,6 +391,8 @@ def _(example: Example, api: Client) -> None:
 @checks("A batch of jobs with a final step")
 def _(example: Example, api: Client) -> None:
     until(lambda: not api.get_path("/queue/batch/list").data, "the batch is deleted", 30)
+    begin(api, "import 9", seal_after=0.001)  # its producer has died
+    assert example.printed(3)[2] == "import 9 was abandoned"
 
 
 @checks("A producer that survives crashes")
