@@ -505,6 +505,7 @@ def test_a_mistake_with_a_batch_or_a_rate_names_its_argument(db):
         ("seal_after", lambda: db.batch("other").begin(then="final", seal_after="1h")),
         ("queue", lambda: batch.push(None, "x")),
         ("values", lambda: batch.push_many("jobs", "abc")),
+        ("values", lambda: batch.push_many("jobs", {"to": "ann"})),
         ("values", lambda: batch.push_many("jobs", None)),
         ("values", lambda: db.tx().batch_push_many(batch, "jobs", b"abc")),
         ("rate_limit", lambda: db.queue("jobs", rate_per=60)),

@@ -95,7 +95,8 @@ def as_list(names: Iterable[str]) -> list[str]:
 
 
 def several(values: T) -> T:
-    if isinstance(values, str | bytes | bytearray | memoryview):  # it would count as its elements
+    # Iterating over these would give characters, numbers or keys.
+    if isinstance(values, str | bytes | bytearray | memoryview | dict):
         raise TypeError("values must be an iterable of values, not a single one")
     return values
 
