@@ -7,8 +7,8 @@
 
 bool loopback_is(const struct sockaddr *address);
 
-/* Logs binding_is_loopback if the host of a setting resolves to such an address, and does not say so
- * itself, as "localhost" and "127.0.0.1" do. Debian gives a machine's own name 127.0.1.1. */
+/* Logs binding_is_loopback if the host of a setting resolves to such an address, and does not say
+ * so itself, as "localhost" and "127.0.0.1" do. Debian gives a machine's own name 127.0.1.1. */
 void loopback_warn(const char *setting, const char *host, const struct sockaddr *address,
                    socklen_t len);
 

@@ -93,7 +93,7 @@ static const char config_template_settings[] =
     "  http2: true               # used only with TLS\n";
 
 /* A development node runs on a terminal, where its log would scroll the first steps away.
- * A large map can get another program killed, so only a file that a person reads first says auto. */
+ * A large map can get another program killed, so only a file that people read first says auto. */
 static const struct {
     const char *title, *data_dir, *http_host, *log_level, *max_memory;
     unsigned node_count;

@@ -31,7 +31,7 @@ static void deletions_take_change(json_t *keys, const json_t *change, json_t *in
         CHECK(json_object_set(keys, key, index) == 0);
 }
 
-/* Ends the stream with E_EXISTS at the point, or with E_NOT_FOUND if the changes are not retained. */
+/* Ends the stream with E_EXISTS at the point, or E_NOT_FOUND if the changes are not retained. */
 static int deletions_on_event(void *arg, const struct sse_event *event)
 {
     const struct deletions *deletions = arg;

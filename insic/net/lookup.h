@@ -4,8 +4,8 @@
  * node may take. libcurl would abandon its lookup with the attempt, so none would ever end. These
  * lookups run in threads that outlive a request, and the first use of one name begins them all.
  *
- * A result is renewed after a minute, or after a failed request. If that takes long, the last result
- * counts meanwhile. A name without addresses is left to libcurl.
+ * A result is renewed after a minute, or after a failed request. If that takes long, the last
+ * result counts meanwhile. A name without addresses is left to libcurl.
  *
  * The functions are thread-safe, work after a fork, and do nothing for a lookup that is NULL.
  */

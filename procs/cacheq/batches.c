@@ -109,10 +109,11 @@ static int batches_plan(struct cacheq *cacheq, const struct apply_context *conte
                         struct batch_view *batch)
 {
     const uint64_t old_ms = batch->wake_ms;
+    const MDB_val no_queue = {0, batch->name};
 
     batch->wake_ms = batches_due_ms(batch, context->stamp_ms);
     return queue_timers_move_wake(cacheq, context->txn, batch->id, old_ms, batch->wake_ms,
-                                  &(MDB_val){0, batch->name});
+                                  &no_queue);
 }
 
 int batches_save(struct cacheq *cacheq, const struct apply_context *context,

@@ -70,12 +70,13 @@ static int cacheq_remove_keys(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi datab
         memcpy(bytes, key.mv_data, key.mv_size);
         step->removed++;
         step->bytes += key.mv_size + stored.mv_size;
-        error = cacheq_remove_key(cacheq, txn, database, scope, &(MDB_val){key.mv_size, bytes});
+        key.mv_data = bytes;
+        error = cacheq_remove_key(cacheq, txn, database, scope, &key);
     }
     return error;
 }
 
-/* Implements deleted_scopes_remove_fn. Queues come last, because a batch that ends may create one. */
+/* Implements deleted_scopes_remove_fn. Queues come last, because an ending batch may create one. */
 static int cacheq_remove_some(void *arg, MDB_txn *txn, const struct scope *scope,
                               struct scope_purge *step, bool *is_empty)
 {

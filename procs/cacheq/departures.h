@@ -1,8 +1,8 @@
 /* departures.h - the one way to report that a job leaves its queue.
  *
- * A departure passes the job's order key on, and counts for its queue and its batch. Report it once,
- * before the job's record is removed or after the job was copied. It writes to no database that has
- * items. */
+ * A departure passes the job's order key on, and counts for its queue and its batch. Report it
+ * once, before the job's record is removed or after the job was copied. It writes to no database
+ * that has items. */
 #ifndef INSI_PROCS_CACHEQ_DEPARTURES_H
 #define INSI_PROCS_CACHEQ_DEPARTURES_H
 

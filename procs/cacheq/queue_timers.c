@@ -42,7 +42,8 @@ int queue_timers_move_wake(struct cacheq *cacheq, MDB_txn *txn, uint64_t id, uin
     if (to_ms < cacheq->wake_ms)
         cacheq->wake_ms = to_ms;
     key = queue_timers_wake_key(bytes, to_ms, id);
-    return map_put(txn, cacheq->wakes, &key, &(MDB_val){stored->mv_size, stored->mv_data}, 0);
+    MDB_val value = *stored;
+    return map_put(txn, cacheq->wakes, &key, &value, 0);
 }
 
 /* ---- the lines of a queue ---- */

@@ -19,8 +19,8 @@ int queues_save(struct cacheq *cacheq, const struct apply_context *context,
 /* Takes an id that no other queue or batch has, and notes its scope for the quota. */
 int queues_new_id(struct cacheq *cacheq, const struct apply_context *context,
                   const struct scope *scope, uint64_t *id);
-/* Ends the timers of an id, and adds it to "deleted". QUEUE_SWEEP then removes all records with that
- * id, and the waiters in this line. */
+/* Ends the timers of an id, and adds it to "deleted". QUEUE_SWEEP then removes all records with
+ * that id, and the waiters in this line. */
 int queues_abandon(struct cacheq *cacheq, MDB_txn *txn, uint64_t id, uint64_t wake_ms,
                    uint64_t line);
 

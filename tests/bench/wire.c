@@ -348,7 +348,7 @@ static enum wire_unit nats_answer(struct slice bytes, bool *greeted, size_t *use
     return WIRE_READY;
 }
 
-/* ---- the key-value bucket "values" of NATS, which replies to a subject for each connection ---- */
+/* ---- the key-value bucket "values" of NATS, with a reply subject for each connection ---- */
 
 static void bucket_greet(struct buf *out, const struct wire_words *words)
 {

@@ -25,8 +25,8 @@ void promises_begin(unsigned seed);
 /* The value for the next push, which lasts until the next call. */
 struct slice promises_new_value(size_t padding);
 bool promises_knows_lease(struct lease_id id); /* whether a pop has returned it */
-/* Applies one command, or several as a transaction, and judges the outcome. A transaction has no pop
- * and no move, and at most one push. A command names at most one lease or job. */
+/* Applies one command, or several as a transaction, and judges the outcome. A transaction has no
+ * pop and no move, and at most one push. A command names at most one lease or job. */
 void promises_apply(const struct command *calls, unsigned count);
 /* Does all that is due, and checks that nothing else waits for the server. */
 void promises_settle(void);
