@@ -14,7 +14,7 @@ FAILED = pytest.StashKey()
 MODULE_FIXTURES = {"copy_sides", "shared_chromium", "turns", "arena", "machine", "archive"}
 # These tests keep their nodes on a disk, even if INSI_TEST_TMP is a tmpfs. Their subject is syncs,
 # the page cache or damaged files; or memory, which files on a tmpfs would use up.
-DISK_FIXTURES = {"real_disk", "disk_of", "on_tmpfs"}
+DISK_FIXTURES = {"real_disk", "disk_of", "on_tmpfs", "namespace"}  # the last one hides /dev/shm
 DISK_FILES = {
     *("bad_days", "compaction", "crash", "damage", "damaged_maps", "disk", "disk_traffic"),
     *("full_disk", "map_moves", "memory", "nemesis", "power", "scrub", "storage_memory"),
