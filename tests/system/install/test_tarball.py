@@ -82,6 +82,7 @@ def processes(shell: Shell) -> Counter[str]:
 
 @pytest.mark.root
 @pytest.mark.slow
+@pytest.mark.timeout(600)  # it builds the tarball
 def test_three_nodes_serve_with_nothing_but_busybox(root: Path, shell: Shell) -> None:
     assert int(shell("wc -c <$(ls insi-*.tar.gz)")) < 16_000_000
     shell("tar -xzf insi-*.tar.gz; mv insi-*/ 'any: where'; ln -s any*/bin/* .")
