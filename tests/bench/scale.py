@@ -70,7 +70,12 @@ class Insi:
         fill(self.port, self.token, keys, BATCH, send, PREFIX)
         self.make_snapshot()
 
+    def reconnect(self) -> None:
+        """The node closes a connection that was idle during a long step."""
+        self.client.close()
+
     def make_snapshot(self) -> None:
+        self.reconnect()
         index = expect(self.client.set("mark", ""), 200).index
 
         def is_made() -> bool:
@@ -86,6 +91,7 @@ class Insi:
 
     def prepare_crash(self, keys: int) -> str:
         self.make_snapshot()  # with only one, the node would keep its whole log, and replay that
+        self.reconnect()
         position, updates = self.node.log.size(), 0
         while not self.node.log.so_far("snapshot_begun", position):
             self.set_batch(keys)
@@ -239,6 +245,7 @@ def measure_calls(system: System, state: str, keys: int, seconds: float) -> None
         return int(seen["published"] - seen["busy"])
 
     def set_batches(insi: Insi) -> int:
+        insi.reconnect()
         end, calls = time.monotonic() + seconds, 0
         while time.monotonic() < end:
             insi.set_batch(keys)
