@@ -128,7 +128,7 @@ def is_in_history(commit):
 
 def wrong_releases():
     """Each release is in the changelog, and is a commit of this history with the named level."""
-    headings = re.findall(r"^## (\S+)", read("CHANGELOG.md"), re.M)
+    headings = re.findall(r"^## (\S+) \(\d{4}-\d\d-\d\d\)$", read("CHANGELOG.md"), re.M)
     has_history = git("rev-parse", "--is-shallow-repository").stdout == "false\n"
     for row in re.findall(r"^[^#\s].*", read("RELEASES"), re.M):
         if not re.fullmatch(r"\d+\.\d+\.\d+ +\d+ +[0-9a-f]{40}", row):
@@ -136,7 +136,7 @@ def wrong_releases():
             continue
         release, level, commit = row.split()
         if release not in headings:
-            yield f"CHANGELOG.md: there is no section for {release}"
+            yield f"CHANGELOG.md: there is no section with a date for {release}"
         if not has_history:
             continue
         if not is_in_history(commit):
