@@ -3,8 +3,6 @@
 
 #include <stdio.h>
 
-#include "base/clock.h"
-
 static uint64_t tmpfs_less(uint64_t bytes, uint64_t by)
 {
     return bytes > by ? bytes - by : 0;
@@ -57,17 +55,6 @@ int tmpfs_budget_measure(const struct tmpfs_place *place, struct tmpfs_budget *o
     memory_measure(&place->memory, &memory);
     tmpfs_budget_derive(out, total_bytes, free_bytes, &memory, place->nodes);
     return 0;
-}
-
-const struct tmpfs_budget *tmpfs_gauge_read(struct tmpfs_gauge *gauge)
-{
-    const uint64_t now_ms = clock_boot_ms();
-
-    if (now_ms >= gauge->next_ms) {
-        gauge->next_ms = now_ms + TMPFS_GAUGE_MS;
-        gauge->is_known |= tmpfs_budget_measure(&gauge->place, &gauge->budget) == 0;
-    }
-    return gauge->is_known ? &gauge->budget : NULL;
 }
 
 /* ---- parts of the space ---- */

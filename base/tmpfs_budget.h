@@ -37,7 +37,6 @@
 #define TMPFS_FILL_PERCENT 60
 #define TMPFS_AUTO_PART 3           /* storage.maxMemory: auto is 1/3 of the memory ... */
 #define TMPFS_AUTO_MIN (1ull << 30) /* ... but at least this */
-#define TMPFS_GAUGE_MS 100
 
 struct tmpfs_place {
     char folder[PATH_BYTES];
@@ -54,22 +53,12 @@ struct tmpfs_budget {                               /* per node */
     bool lacks_memory;                              /* memory runs out before the file system */
 };
 
-/* The last measurement, for a caller that needs one with every commit. Zero it, and open place. */
-struct tmpfs_gauge {
-    struct tmpfs_place place;
-    struct tmpfs_budget budget;
-    uint64_t next_ms;
-    bool is_known;
-};
-
 /* folder: on the tmpfs. */
 void tmpfs_budget_open(struct tmpfs_place *place, const char *folder);
 /* Returns E_IO if the file system cannot be queried. Takes as long as memory_measure. */
 int tmpfs_budget_measure(const struct tmpfs_place *place, struct tmpfs_budget *out);
 void tmpfs_budget_derive(struct tmpfs_budget *out, uint64_t tmpfs_bytes, uint64_t tmpfs_free_bytes,
                          const struct memory *memory, unsigned nodes);
-/* Measures at most every TMPFS_GAUGE_MS. Returns NULL until a measurement has succeeded. */
-const struct tmpfs_budget *tmpfs_gauge_read(struct tmpfs_gauge *gauge);
 
 uint64_t tmpfs_reserve_bytes(const struct tmpfs_budget *budget);
 /* Largest size of the file with the retained events. */

@@ -24,7 +24,6 @@
 #define CACHEQ_DISCARDS_NS (60 * NS_PER_S) /* between two log lines about them */
 
 static struct cacheq cacheq;
-static struct tmpfs_gauge gauge;
 static struct tmpfs_retention retention;
 
 static uint64_t cacheq_next_sweep(const void *state, struct command *command)
@@ -58,7 +57,6 @@ static uint64_t cacheq_next_wake(const void *state, struct command *command)
 static void cacheq_configured(void *arg, const struct config *config)
 {
     (void)arg;
-    tmpfs_budget_open(&gauge.place, config->shm_dir);
     retention =
         (struct tmpfs_retention){config->events.retention_bytes, config->watch.retention_bytes};
 }
@@ -140,19 +138,20 @@ static void cacheq_log_discards(void *worker)
 
 /* ---- the process ---- */
 
-/* Publishes this node's limit of the cache. An operator may resize the tmpfs or the memory at any
- * time, so this runs after every commit, even that of a refused write. */
 static void cacheq_on_committed(void *arg, struct worker *worker)
 {
-    const struct tmpfs_budget *budget = tmpfs_gauge_read(&gauge);
-
     (void)arg;
     cacheq_log_discards(worker);
     if (unevictable.timer.due_ns == 0)
         loop_timer_set(worker_loop(worker), &unevictable.timer,
                        clock_boot_ns() + CACHEQ_MEASURE_NS);
-    if (budget == NULL)
-        return;
+}
+
+/* Publishes this node's limit of the cache. An operator may resize the tmpfs or the memory at any
+ * time. Even a refused write causes a commit, and so a new measurement. */
+static void cacheq_on_measured(void *arg, struct worker *worker, const struct tmpfs_budget *budget)
+{
+    (void)arg;
     worker_set_retention(worker, tmpfs_changes_bytes(budget, retention.watch_bytes));
     board_write_node_limit(worker_board(worker), tmpfs_cache_bytes(budget, &retention));
 }
@@ -180,6 +179,7 @@ int main(int argc, char **argv)
         .finish = eviction_finish,
         .recall = pops_recall,
         .committed = cacheq_on_committed,
+        .measured = cacheq_on_measured,
         .turn_ended = cacheq_measure_unevictable,
         .sweepers = cacheq_sweepers,
         .configured = cacheq_configured,

@@ -26,7 +26,6 @@ void events_configured(void *arg, const struct config *config)
 {
     struct events *events = arg;
 
-    tmpfs_budget_open(&events->gauge.place, config->shm_dir);
     events->retention_bytes = config->events.retention_bytes;
     events->is_shrinking = events->ring.bytes > events->retention_bytes;
 }
@@ -125,12 +124,11 @@ static int events_on_drop(const struct ring_event *event, void *arg)
 /* Keeps the events of this transaction, because live subscribers must get them first. */
 static int events_drop(struct events *events, const struct map *map, MDB_txn *txn)
 {
-    const struct tmpfs_budget *budget = tmpfs_gauge_read(&events->gauge);
     uint64_t limit_bytes = events->retention_bytes, map_bytes;
 
     int error = ring_map_bytes(&events->ring, txn, &map_bytes);
-    if (error == 0 && budget != NULL)
-        limit_bytes = tmpfs_ring_bytes(budget, limit_bytes, events->ring.bytes, map_bytes);
+    if (error == 0 && events->budget != NULL)
+        limit_bytes = tmpfs_ring_bytes(events->budget, limit_bytes, events->ring.bytes, map_bytes);
     if (error == 0)
         error = ring_drop(&events->ring, txn, limit_bytes, map_applied_index(map), EVENTS_DROP_STEP,
                           events_on_drop, events);

@@ -24,10 +24,10 @@ struct events {
     struct ring ring;
     struct event_quota quotas;
     struct deleted_scopes deleted_scopes;
-    struct position purge_after; /* up to here, no event of the first pending scope is left */
-    uint64_t retention_bytes;    /* as configured */
-    struct tmpfs_gauge gauge;
-    bool is_shrinking; /* the ring exceeds a retention that was reduced */
+    struct position purge_after;       /* up to here, no event of the first pending scope is left */
+    uint64_t retention_bytes;          /* as configured */
+    const struct tmpfs_budget *budget; /* NULL: not known yet */
+    bool is_shrinking;                 /* the ring exceeds a retention that was reduced */
     struct fanout fanouts[LIMIT_GATEWAYS];
 };
 

@@ -46,6 +46,13 @@ static void events_on_committed(void *arg, struct worker *worker)
         worker_fail(worker, "events", error);
 }
 
+static void events_on_measured(void *arg, struct worker *worker, const struct tmpfs_budget *budget)
+{
+    (void)arg;
+    (void)worker;
+    events.budget = budget;
+}
+
 static void events_sweep(struct worker *worker)
 {
     if (!events_have_sweeps(&events))
@@ -101,6 +108,7 @@ int main(int argc, char **argv)
         .store = events_store,
         .apply = events_apply,
         .committed = events_on_committed,
+        .measured = events_on_measured,
         .configured = events_configured,
         .turn_ended = events_on_turn_end,
         .gateway_up = events_on_gateway_up,

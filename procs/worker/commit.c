@@ -159,6 +159,7 @@ void worker_commit(struct worker *worker)
     worker_watch_pieces(worker);
     worker_continue_copy(worker);
     sweepers_on_committed(worker);
+    place_on_committed(worker);
     if (worker->kind->committed != NULL)
         worker->kind->committed(worker->kind->arg, worker);
 }

@@ -68,31 +68,47 @@ static uint64_t place_volatile_data_bytes(const struct worker *worker)
            board_read_data(worker->board, PROC_EVENTS);
 }
 
-/* Refreshes the figures that are too costly to measure for each transaction. */
-static void place_refresh(struct worker *worker)
+static bool place_is_stale(const struct worker_place *place)
 {
-    struct worker_place *place = &worker->place;
-    const uint64_t now_ns = clock_boot_ns();
-    struct tmpfs_budget budget;
-
-    if (now_ns < place->measured_ns + PLACE_MEASURE_NS ||
-        tmpfs_budget_measure(&place->source, &budget) != 0)
-        return;
-    place->measured_ns = now_ns;
-    place->space.setting_bytes = tmpfs_storage_auto_bytes(&budget, place->source.nodes);
-    place->space.memory_free_bytes =
-        budget.lacks_memory ? budget.free_bytes * place->source.nodes : UINT64_MAX;
-    place->unclaimed_bytes =
-        tmpfs_storage_bytes(&budget, &worker->process.config, 0, place_volatile_data_bytes(worker));
-    if (place_has_bound(worker) && place->is_tmpfs) {
-        place->space.spare_bytes = place_measure_spare(worker, &budget);
-        place->space.max_spare_bytes = tmpfs_storage_max_bytes(&budget, &worker->process.config);
-    }
+    return clock_boot_ns() >= place->measured_ns + PLACE_MEASURE_NS;
 }
 
-static struct place_space place_measure(struct worker *worker)
+void place_refresh(struct worker *worker)
+{
+    struct worker_place *place = &worker->place;
+    const struct tmpfs_budget *budget = &place->budget;
+
+    if (!place_is_stale(place) || tmpfs_budget_measure(&place->source, &place->budget) != 0)
+        return;
+    FAILPOINT_OF("memory_measured", proc_name(worker->kind->proc));
+    place->measured_ns = clock_boot_ns();
+    place->space.setting_bytes = tmpfs_storage_auto_bytes(budget, place->source.nodes);
+    place->space.memory_free_bytes =
+        budget->lacks_memory ? budget->free_bytes * place->source.nodes : UINT64_MAX;
+    place->unclaimed_bytes =
+        tmpfs_storage_bytes(budget, &worker->process.config, 0, place_volatile_data_bytes(worker));
+    if (place_has_bound(worker) && place->is_tmpfs) {
+        place->space.spare_bytes = place_measure_spare(worker, budget);
+        place->space.max_spare_bytes = tmpfs_storage_max_bytes(budget, &worker->process.config);
+    }
+    if (worker->kind->measured != NULL)
+        worker->kind->measured(worker->kind->arg, worker, budget);
+}
+
+static void place_on_refresh_timer(void *worker)
 {
     place_refresh(worker);
+}
+
+void place_on_committed(struct worker *worker)
+{
+    if (place_is_stale(&worker->place))
+        loop_timer_set(worker->loop, &worker->place.refresh_timer, loop_now_ns(worker->loop));
+}
+
+/* The figures of the last refresh, with the present size of the map and free space of the tmpfs. */
+static struct place_space place_estimate(const struct worker *worker)
+{
     struct place_space space = worker->place.space;
 
     if (path_space(worker->place.source.folder, &space.tmpfs_free_bytes, NULL) != 0)
@@ -104,6 +120,12 @@ static struct place_space place_measure(struct worker *worker)
     else if (worker->process.config.storage.max_memory_bytes != CONFIG_AUTO)
         space.setting_bytes = worker->process.config.storage.max_memory_bytes;
     return space;
+}
+
+static struct place_space place_measure(struct worker *worker)
+{
+    place_refresh(worker);
+    return place_estimate(worker);
 }
 
 bool place_has_memory(struct worker *worker, uint64_t bytes)
@@ -191,6 +213,7 @@ void place_open(struct worker *worker)
     const char *return_ms = getenv("INSI_TEST_RETURN_MS");
     struct statfs status;
 
+    place->refresh_timer = (struct loop_timer){.fire = place_on_refresh_timer, .arg = worker};
     tmpfs_budget_open(&place->source, worker->process.paths.shm);
     place->is_tmpfs = statfs(place->source.folder, &status) == 0 && status.f_type == TMPFS_MAGIC;
     place->history.return_ns =
@@ -422,12 +445,16 @@ void place_on_step(struct worker *worker)
  * space on the disk. */
 bool place_admit(struct worker *worker, uint64_t bytes, uint64_t disk_bytes)
 {
-    const struct place_space space = place_measure(worker);
+    const uint64_t bound_bytes = bytes + place_withheld_bytes(worker);
+    struct place_space space = place_estimate(worker);
+
+    if (worker->place.refresh_timer.due_ns != 0 || place_shortage(&space, bound_bytes) != NULL)
+        space = place_measure(worker);
     const char *shortage = place_free_shortage(&space, bytes);
     const bool has_free = shortage == NULL;
 
     if (has_free)
-        shortage = place_bound_shortage(&space, bytes + place_withheld_bytes(worker));
+        shortage = place_bound_shortage(&space, bound_bytes);
     if (shortage != NULL)
         place_leave_memory(worker, disk_bytes, shortage);
     return has_free && !place_is_frozen(worker);

@@ -53,6 +53,10 @@ bool place_has_displaced_sibling(const struct worker *worker);
 /* Whether the map may have to move although nothing is written to it. */
 bool place_needs_polling(const struct worker *worker);
 
+/* Measures memory, unless that was done within the last 20 ms. */
+void place_refresh(struct worker *worker);
+/* Call after each commit. The next turn then refreshes, when the results have left. */
+void place_on_committed(struct worker *worker);
 /* Whether tmpfs and memory have this many bytes free, within the bound of storage's map. */
 bool place_has_memory(struct worker *worker, uint64_t bytes);
 /* The free space of the map's place that no write, snapshot, history or other map will need. */
@@ -61,7 +65,9 @@ uint64_t place_unclaimed_bytes(struct worker *worker);
  * about once a second while the map changes, or place_needs_polling. */
 enum place_move place_review(struct worker *worker, const struct map_usage *usage);
 /* Admits a transaction that takes this many bytes of memory, or else begins to leave it, as
- * with place_leave_memory. */
+ * with place_leave_memory. Measuring memory takes longer than a small write, so this relies on the
+ * refresh after the last commit, unless that shows a shortage. If memory ran short in a pause, one
+ * transaction takes its pages from the memory that is kept for work (base/tmpfs_budget.h). */
 bool place_admit(struct worker *worker, uint64_t bytes, uint64_t disk_bytes);
 /* Call after each step of a compaction. Entries that wait for storage's move then try again. */
 void place_on_step(struct worker *worker);

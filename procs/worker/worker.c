@@ -110,6 +110,8 @@ bool worker_may_write(struct worker *worker, uint64_t bytes)
     if (place_is_on_disk(worker))
         return map_reserve_has_space() &&
                (bytes <= WORKER_SMALL_BYTES || map_has_space(worker->map, needed_bytes));
+    if (bytes > WORKER_SMALL_BYTES)
+        place_refresh(worker);
     return place_admit(worker, PLACE_RESERVE_BYTES + needed_bytes, 2 * bytes);
 }
 

@@ -64,10 +64,12 @@ struct worker_place {       /* the map's location (place.h) */
     bool is_too_large; /* as of the last decision */
 
     struct tmpfs_place source;
-    bool is_tmpfs;            /* shmDir is one */
-    struct place_space space; /* at measured_ns, with the setting that auto stands for */
-    uint64_t unclaimed_bytes; /* the same, for place_unclaimed_bytes */
+    bool is_tmpfs;              /* shmDir is one */
+    struct tmpfs_budget budget; /* at measured_ns */
+    struct place_space space;   /* the same, with the setting that auto stands for */
+    uint64_t unclaimed_bytes;   /* the same, for place_unclaimed_bytes */
     uint64_t measured_ns;
+    struct loop_timer refresh_timer; /* set while a commit awaits its refresh */
 };
 
 struct worker_making { /* the worker's part of a snapshot */

@@ -5,6 +5,8 @@ import itertools
 import os
 import resource
 import subprocess
+import time
+from contextlib import closing
 
 import pytest
 
@@ -109,6 +111,26 @@ def test_a_map_leaves_the_memory_that_another_program_takes(in_memory):
     assert expect(client.cache_get("kept"), 200).data == "v"
     assert node.log.lacks("child_exited")
     client.close()
+
+
+@pytest.mark.parametrize(
+    ("worker", "call"), [("storage", "set"), ("cacheq", "cache_set"), ("events", "publish")]
+)
+def test_a_write_after_a_pause_is_answered_before_memory_is_measured(
+    make_cluster, tmp_path, worker, call
+):
+    held = tmp_path / "held"
+    held.touch()  # the failpoint is inactive while its file exists
+    hold = {"INSI_TEST_FAIL": f"memory_measured_{worker}:hold:{held}"}
+    with closing(make_cluster().start(environment=hold).tenant("tenant")) as client:
+        expect(getattr(client, call)("k", "v"), 200)
+        time.sleep(2)  # the pause, in which the worker's last timer measures once more
+        held.unlink()
+        try:
+            expect(getattr(client, call)("k", "v"), 200)
+            until(held.exists, "the worker measures after the write")
+        finally:
+            held.write_text("continue")
 
 
 def test_announced_bodies_take_no_memory_before_they_arrive(make_cluster):

@@ -16,6 +16,7 @@
 #include "ipc/link.h"
 #include "procs/worker/apply/apply.h"
 
+struct tmpfs_budget;
 struct worker;
 
 /* Commands that the leader's worker proposes when their time has come (sweeper.h). */
@@ -56,6 +57,9 @@ struct worker_kind {
     int (*store)(void *arg, const struct map *map, MDB_txn *txn);
     /* After each commit, and once at the start, for what the map already holds. May be NULL. */
     void (*committed)(void *arg, struct worker *worker);
+    /* After the node's space on tmpfs was measured: before the map is opened, and soon after any
+     * commit. The budget stays valid, and is updated in place. May be NULL. */
+    void (*measured)(void *arg, struct worker *worker, const struct tmpfs_budget *budget);
     /* Before the map is opened, and after the configuration was reloaded. May be NULL. */
     void (*configured)(void *arg, const struct config *config);
     /* Before the turn's messages leave. Everything that arrived in the turn is committed. May be

@@ -1,6 +1,7 @@
 /* How cache, queues and events share what a node has on tmpfs. */
 #include <criterion/criterion.h>
 
+#include "base/error.h"
 #include "base/tmpfs_budget.h"
 
 #define MIB (1ull << 20)
@@ -65,14 +66,16 @@ Test(budget, for_the_cache_follows_from_the_sizes_and_not_from_what_is_free)
     cr_assert_eq(tmpfs_cache_bytes(&little_memory, &defaults) / MIB, 65);
 }
 
-Test(budget, is_unknown_until_it_could_be_measured)
+Test(budget, can_be_measured_only_for_a_folder_that_exists)
 {
-    struct tmpfs_gauge missing = {0}, root = {0};
+    struct tmpfs_place place;
+    struct tmpfs_budget budget;
 
-    tmpfs_budget_open(&missing.place, "/proc/no such folder");
-    cr_assert_null(tmpfs_gauge_read(&missing));
-    tmpfs_budget_open(&root.place, "/");
-    cr_assert_gt(tmpfs_gauge_read(&root)->tmpfs_bytes, 0);
+    tmpfs_budget_open(&place, "/proc/no such folder");
+    cr_assert_eq(tmpfs_budget_measure(&place, &budget), E_IO);
+    tmpfs_budget_open(&place, "/");
+    cr_assert_eq(tmpfs_budget_measure(&place, &budget), 0);
+    cr_assert_gt(budget.tmpfs_bytes, 0);
 }
 
 Test(budget, for_events_is_what_their_setting_takes_or_a_quarter)
