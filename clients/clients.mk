@@ -380,8 +380,8 @@ bench-clients: deps-bench
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) $(CHOSEN_PROGRAMS) \
 	    /usr/bin/python3 tests/bench/clients.py $(BENCH_ARGS)
 
-## make bench-chart   draws the chart of docs/performance.md from bench-clients' --json (RATES=)
-bench-chart: RATES ?= $(BUILD)/peers.json $(BUILD)/redis.json
+## make bench-chart   draws the chart of docs/performance.md from the benchmarks' --json (RATES=)
+bench-chart: RATES ?= $(BUILD)/peers.json $(BUILD)/redis.json $(BUILD)/scale.json
 bench-chart:
 	$(Q)/usr/bin/python3 tests/bench/chart.py docs/pictures/performance.svg $(RATES)
 

@@ -1,5 +1,6 @@
 #!/usr/bin/python3
-"""Draws the chart of docs/performance.md from the files that `clients.py --json` has written.
+"""Draws the chart of docs/performance.md from the files that clients.py and scale.py have written
+with --json.
 
 It also prints every row as that page shows it: the median and the range, rounded to two digits.
 """
@@ -14,7 +15,7 @@ from pathlib import Path
 Row = dict[str, list[float]]  # for each system, its rate in each turn
 
 OTHER_BUILD = "other build"  # that of --against, which is printed but not drawn
-COLUMNS = {  # the heading of each column, and the title of each of its rows
+SECTIONS = {  # two side by side: the heading of each section, and the title of each of its rows
     "Go on three nodes": {
         "set, 512 at a time": "SETs, 512 callers",
         "set, 1 at a time": "SETs, one caller",
@@ -27,7 +28,16 @@ COLUMNS = {  # the heading of each column, and the title of each of its rows
         "python and redis-py: get, 64 at a time": "GETs, Python, 64 threads",
         "js: jobs, 16 at a time": "Jobs of a TypeScript worker, 16 handlers",
     },
+    "Ten million keys on one node": {
+        "10,000,000 keys: warm SETs": "SETs, 64 connections",
+        "10,000,000 keys: warm GETs": "GETs, 64 connections",
+    },
+    "The same without a page cache": {
+        "10,000,000 keys: start after kill -9": "Seconds to start after a crash (less is better)",
+        "10,000,000 keys: cold GETs": "GETs just after a start",
+    },
 }
+COLUMNS = 2
 MARGIN, COLUMN_WIDTH, NAME_WIDTH, BAR_WIDTH = 16, 352, 96, 180
 TOP, PANEL_HEIGHT, LINE_HEIGHT = 56, 96, 20
 STYLE = """<style>
@@ -47,6 +57,13 @@ path { stroke: var(--ink) }
 
 def rounded(rate: float) -> str:
     return f"{float(f'{rate:.2g}'):,.10g}"
+
+
+def add_row(path: Path, name: str, row: Row) -> None:
+    """Adds these systems to a row of a file of rates."""
+    rows = json.loads(path.read_text())
+    rows[name] = rows.get(name, {}) | row
+    path.write_text(json.dumps(rows, indent=1) + "\n")
 
 
 def summary(rates: list[float]) -> str:
@@ -76,19 +93,22 @@ def panel(x: int, y: int, title: str, row: Row) -> Iterator[str]:
 
 
 def chart(rows: dict[str, Row]) -> Iterator[str]:
-    width = MARGIN + COLUMN_WIDTH * len(COLUMNS)
-    height = TOP + PANEL_HEIGHT * max(map(len, COLUMNS.values())) + MARGIN
+    bottoms, drawn = [0] * COLUMNS, []
+    for number, (heading, titles) in enumerate(SECTIONS.items()):
+        column = number % COLUMNS
+        x, y = MARGIN + column * COLUMN_WIDTH, bottoms[column]
+        drawn.append(text(x, y + TOP // 2, heading, "heading"))
+        for place, (name, title) in enumerate(titles.items()):
+            drawn += panel(x, y + TOP + place * PANEL_HEIGHT, title, rows[name])
+        bottoms[column] += TOP // 2 + len(titles) * PANEL_HEIGHT + MARGIN
+    width, height = MARGIN + COLUMN_WIDTH * COLUMNS, max(bottoms) + TOP // 2
     size = f'width="{width}" height="{height}"'
     view = f'viewBox="0 0 {width} {height}"'
     yield f'<svg xmlns="http://www.w3.org/2000/svg" {size} {view} role="img">'
     yield "<title>Calls and jobs a second: INSI beside its peers</title>"
     yield STYLE
     yield f'<rect class="paper" {size}/>'
-    for column, (heading, titles) in enumerate(COLUMNS.items()):
-        x = MARGIN + column * COLUMN_WIDTH
-        yield text(x, TOP // 2, heading, "heading")
-        for place, (name, title) in enumerate(titles.items()):
-            yield from panel(x, TOP + place * PANEL_HEIGHT, title, rows[name])
+    yield from drawn
     legend = "Bars show the median rate a second. Each group has its own scale."
     if any(len(rates) > 1 for row in rows.values() for rates in row.values()):
         legend += " Lines show the range."
@@ -109,7 +129,7 @@ def main() -> None:
             parser.error(f"cannot read {path}: {error}")
     for name, row in rows.items():
         print(name, *(f"{system}: {summary(rates)}" for system, rates in row.items()), sep=" | ")
-    if missing := [name for titles in COLUMNS.values() for name in titles if name not in rows]:
+    if missing := [name for titles in SECTIONS.values() for name in titles if name not in rows]:
         parser.error(f"the chart also needs these rows: {'; '.join(missing)}")
     options.picture.write_text("\n".join(chart(rows)) + "\n")
 

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """What programs get from the client libraries on this machine: prints tables, leaves nothing.
 
-    make bench-clients                        the first seven parts, in about eight minutes
+    make bench-clients                        the first nine parts, in about a quarter of an hour
     make bench-clients PEERS=/opt/new/bin     with etcd, nats-server or redis-server from there
     make released-build bench-clients BENCH_ARGS='--against build/released/build'
     make bench-clients DRIVERS=go BENCH_ARGS='--only memory --calls 100000 --blob-mib 64'
@@ -10,7 +10,9 @@
     large    the same for SETs of 100 KB
     redis    Python and TypeScript, next to redis-py and ioredis on a Redis that syncs each write
     single   the same with one caller, and Django's cache next to its RedisCache
-    page     those two caches, reading a page of 50 KB
+    quiet    the same with 25 ms of rest before each call, which does not count
+    burst    the same with 512 callers, and Go next to go-redis
+    page     Django's two caches, reading a page of 50 KB
     jobs     each library's worker, next to those of BullMQ and RQ on such a Redis
     celery   Celery with INSI as its broker and backend, next to Celery on such a Redis
     calls    each library, next to a bare loop over its HTTP library
@@ -18,7 +20,7 @@
 
 All parts but the first two have one node. Settings are the defaults, and values have 64 bytes. The
 programs of a comparison run in turn, and figures are medians. With --against, the other build's
-libraries and server join each turn of the first eight parts. tests/clients/README.md describes the
+libraries and server join each turn of the first ten parts. tests/clients/README.md describes the
 programs.
 """
 
@@ -36,7 +38,7 @@ from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).parents[1] / folder) for folder in ("system", "clients")]
 
-from chart import OTHER_BUILD, Row
+from chart import OTHER_BUILD, Row, add_row
 from conformance.driver import NAMES, PROGRAMS, command, environment
 from servers import Etcd, JetStream, redis, version
 from transactions import take_turns
@@ -58,11 +60,11 @@ REDIS_PAIRS = [  # driver, its program, that for Redis, callers
     ("js", "js", "ioredis", CALLERS),
 ]
 DJANGO_PAIR = "python", "django", "django-redis-cache", 1
-SINGLE_PAIRS = [
-    ("python", "python", "redis-py", 1),
-    DJANGO_PAIR,
-    ("js", "js", "ioredis", 1),
-]
+QUIET_PAIRS = [("python", "python", "redis-py", 1), ("js", "js", "ioredis", 1)]
+SINGLE_PAIRS = [*QUIET_PAIRS, DJANGO_PAIR]
+BURST_PAIRS = [(*pair[:-1], MANY_CALLERS) for pair in REDIS_PAIRS]
+BURST_PAIRS += [("go", "go", "go-redis", MANY_CALLERS)]
+REST_MS = 25  # longer than the 20 ms for which a worker trusts what it has measured
 PEER_ROWS = [  # mode, callers, goal
     ("set", MANY_CALLERS, "1 x NATS"),
     ("set", CALLERS, "1.5 x NATS"),
@@ -121,9 +123,7 @@ def record(options: argparse.Namespace, what: str, ours: list[list[float]], thei
     """Adds a row to the file of --json. `ours` has the rates of each build."""
     if options.json:
         builds = f"INSI {version(binaries.INSID)}", OTHER_BUILD
-        rows = json.loads(options.json.read_text())
-        rows[what] = dict(zip(builds, ours, strict=False)) | theirs
-        options.json.write_text(json.dumps(rows, indent=1) + "\n")
+        add_row(options.json, what, dict(zip(builds, ours, strict=False)) | theirs)
 
 
 def programs_of(cluster):
@@ -173,20 +173,23 @@ def on_one_node(measure):
     return part
 
 
-def measure_peers(rows, options):
-    def run(system, *arguments):
-        name, build = ("insi", system) if system in ours else (system, ours[0])
-        program = command("bench", "peers", name, *arguments, folder=build.programs)
-        output = subprocess.check_output(program, env=environment(INSI_API_KEY=build.api.token))
-        return types.SimpleNamespace(figures=json.loads(output))
+def run_go(ours, system, *arguments):
+    """Runs bench-peers on one of our builds, or on the peer of this name."""
+    name, build = ("insi", system) if system in ours else (system, ours[0])
+    program = command("bench", "peers", name, *arguments, folder=build.programs)
+    output = subprocess.check_output(program, env=environment(INSI_API_KEY=build.api.token))
+    figures = json.loads(output)
+    return types.SimpleNamespace(figures=figures, rate=figures["rate"])
 
+
+def measure_peers(rows, options):
     def load(system, mode, callers):
         # INSI's client would find its leader, so the others get theirs, too.
         if peer := {"etcd": etcd, "nats": nats}.get(system):
             url = peer.urls[peer.leader(mode)]
         else:
             url = system.urls[system.cluster.number(system.cluster.wait_leader())]
-        return run(system, mode, length(options, callers), callers, url)
+        return run_go(ours, system, mode, length(options, callers), callers, url)
 
     table = Table("etcd", "NATS")
     with serving(options, 3) as ours, running(Etcd(3)) as etcd, running(JetStream()) as nats:
@@ -196,7 +199,7 @@ def measure_peers(rows, options):
             print(
                 "THIS NATS CANNOT SYNC EACH WRITE, unlike the others. Name 2.10 or later in PEERS."
             )
-        run("nats", "jobs", 0.1, 1, nats.urls[0])  # creates both streams
+        run_go(ours, "nats", "jobs", 0.1, 1, nats.urls[0])  # creates both streams
         peers = {
             "etcd": f"etcd {version('etcd')}",
             "nats": f"NATS {version('nats-server')}" if nats.syncs else "NATS, no sync",
@@ -227,23 +230,31 @@ def medians_of(turns, systems, figure):
     ]
 
 
-def measure_redis(pairs, options, ours, modes=("set", "get")):
+def measure_redis(pairs, options, ours, modes=("set", "get"), rest_ms=0):
+    def load(start, program, mode, callers):
+        if rest_ms:
+            count = 1 + int(options.seconds * 1000 / rest_ms)
+            return lambda: start(program, mode, count, callers, rest_ms)
+        return sized(lambda count: start(program, mode, count, callers), length(options, callers))
+
+    def go_load(system, url, mode, callers):
+        return lambda: run_go(ours, system, mode, options.seconds, callers, url)
+
     table = Table("Redis")
     with syncing_redis() as server:
         theirs = functools.partial(Run, {"REDIS_PORT": str(server.port)})
         for (driver, name, rival, callers), mode in itertools.product(pairs, modes):
-            if driver not in NAMES:
+            if driver not in NAMES or not is_chosen(options, mode, callers):
                 continue
-
-            def load(start, program, count, mode=mode, callers=callers):
-                return start(program, mode, count, callers)
-
-            loads = [
-                sized(functools.partial(load, *side), length(options, callers))
-                for side in [*((build.run, name) for build in ours), (theirs, rival)]
-            ]
+            if driver == "go":
+                loads = [go_load(build, build.urls[0], mode, callers) for build in ours]
+                loads += [go_load("redis", f"127.0.0.1:{server.port}", mode, callers)]
+            else:
+                loads = [load(build.run, name, mode, callers) for build in ours]
+                loads += [load(theirs, rival, mode, callers)]
             *own, base = take_turns(options, "rate", *loads)
-            what = f"{name} and {rival}: {mode}, {callers} at a time"
+            pace = f"after {rest_ms} ms of rest" if rest_ms else f"{callers} at a time"
+            what = f"{name} and {rival}: {mode}, {pace}"
             record(options, what, own, {f"Redis {version('redis-server')}": base})
             table.add(what, list(map(statistics.median, own)), "/s", statistics.median(base))
     table.print()
@@ -350,13 +361,15 @@ PARTS = {
     "large": functools.partial(measure_peers, [("large", CONCURRENCY, "1 x NATS")]),
     "redis": on_one_node(functools.partial(measure_redis, REDIS_PAIRS)),
     "single": on_one_node(functools.partial(measure_redis, SINGLE_PAIRS)),
+    "quiet": on_one_node(functools.partial(measure_redis, QUIET_PAIRS, rest_ms=REST_MS)),
+    "burst": on_one_node(functools.partial(measure_redis, BURST_PAIRS)),
     "page": on_one_node(functools.partial(measure_redis, [DJANGO_PAIR], modes=["page"])),
     "jobs": measure_jobs,
     "celery": measure_celery,
     "calls": measure_calls,
     "memory": measure_memory,
 }
-USUAL = ["peers", "large", "redis", "single", "page", "jobs", "celery"]
+USUAL = ["peers", "large", "redis", "single", "quiet", "burst", "page", "jobs", "celery"]
 
 
 def main():
@@ -364,7 +377,7 @@ def main():
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--only", nargs="+", choices=PARTS, default=USUAL, help="these parts")
-    parser.add_argument("--rows", nargs="+", help="only these of peers and calls, such as jobs:64")
+    parser.add_argument("--rows", nargs="+", help="only these rows of calls, such as set:512")
     parser.add_argument("--seconds", type=float, default=2, help="of each run in each turn (2)")
     parser.add_argument("--turns", type=int, default=3, help="of each comparison (3)")
     parser.add_argument("--calls", type=int, default=1_000_000, help="for memory (1000000)")

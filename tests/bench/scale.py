@@ -19,18 +19,19 @@ import socket
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "system"))
 
 import servers
+from chart import OTHER_BUILD, add_row
 from events import Talker
 from steady import ask_for_snapshot, describe_map, drop_page_cache, etcd_put, fill
 
 from bench import add_against, finish
-from harness import maps, processes
+from harness import binaries, maps, processes
 from harness.client import Client, Dropped, expect
 from harness.cluster import Cluster
 from harness.memory import Memory
@@ -216,6 +217,7 @@ class Nats(Peer):
 
 
 System = Insi | Etcd | Nats
+Figure = tuple[str, float]  # what was measured, and its rate or seconds
 
 
 def spent(system: System) -> tuple[float, int]:
@@ -223,7 +225,7 @@ def spent(system: System) -> tuple[float, int]:
     return sum(map(processes.exact_cpu_seconds, pids)), sum(map(processes.written_bytes, pids))
 
 
-def report(system: System, what: str, work: Callable[[], int]) -> None:
+def report(system: System, what: str, work: Callable[[], int]) -> Figure:
     """work returns how many calls it has made."""
     before, began = spent(system), time.monotonic()
     calls = work()
@@ -233,9 +235,10 @@ def report(system: System, what: str, work: Callable[[], int]) -> None:
         f"  {what:<22}{calls / seconds:>9,.0f} a second;"
         f" {cpu / calls * 1e6:6.1f} µs and {written / calls:6,.0f} bytes written for each"
     )
+    return what, calls / seconds
 
 
-def measure_calls(system: System, state: str, keys: int, seconds: float) -> None:
+def measure_calls(system: System, state: str, keys: int, seconds: float) -> Iterator[Figure]:
     def call(wire: str) -> int:
         arguments = system.port, CONNECTIONS, len(VALUE) + 2, 0, PREFIX, system.token, keys
         with contextlib.closing(Talker("publishers", wire, *arguments)) as clients:
@@ -252,28 +255,30 @@ def measure_calls(system: System, state: str, keys: int, seconds: float) -> None
             calls += BATCH
         return calls
 
-    report(system, f"{state} GETs", lambda: call(system.get_wire))
-    report(system, f"{state} SETs", lambda: call(system.set_wire))
+    yield report(system, f"{state} GETs", lambda: call(system.get_wire))
+    yield report(system, f"{state} SETs", lambda: call(system.set_wire))
     if isinstance(system, Insi):
-        report(system, f"{state} SETs in batches", lambda: set_batches(system))
+        yield report(system, f"{state} SETs in batches", lambda: set_batches(system))
 
 
-def restart_cold(system: System, kills: bool, prefix: list[str], note: str = "") -> None:
+def restart_cold(system: System, kills: bool, prefix: list[str], note: str = "") -> Figure:
     system.end(kills)
     os.sync()
     drop_page_cache(system.folder)
     began = time.monotonic()
     system.start(prefix, kills)
+    seconds = time.monotonic() - began
+    what = "start after kill -9" if kills else "start after a stop"
     print(
-        f"  {'start after kill -9' if kills else 'start after a stop':<22}"
-        f"{time.monotonic() - began:>9.1f} s, and {spent(system)[0]:.1f} s of processor time"
+        f"  {what:<22}{seconds:>9.1f} s, and {spent(system)[0]:.1f} s of processor time"
         + (note and f"; {note}")
     )
+    return what, seconds
 
 
 def measure(
     make: Callable[[contextlib.ExitStack], System], keys: int, options: argparse.Namespace
-) -> None:
+) -> Iterator[Figure]:
     with contextlib.ExitStack() as stack:
         prefix = []
         if options.memory:
@@ -282,11 +287,11 @@ def measure(
         system = make(stack)
         system.load(keys)
         if options.seconds > 0:
-            measure_calls(system, "warm", keys, options.seconds)
-        restart_cold(system, True, [], system.prepare_crash(keys))
+            yield from measure_calls(system, "warm", keys, options.seconds)
+        yield restart_cold(system, True, [], system.prepare_crash(keys))
         if options.seconds > 0:
-            restart_cold(system, False, prefix)
-            measure_calls(system, "cold", keys, options.seconds)
+            yield restart_cold(system, False, prefix)
+            yield from measure_calls(system, "cold", keys, options.seconds)
 
 
 def main() -> None:
@@ -301,13 +306,16 @@ def main() -> None:
     parser.add_argument("--systems", nargs="+", choices=systems, default=list(systems))
     parser.add_argument("--seconds", type=float, default=10, help="of each load (10); 0: none")
     parser.add_argument("--memory", type=int, metavar="MIB", help="a limit for the cold calls")
+    parser.add_argument("--json", type=Path, help="a file for the figures, for bench-chart")
     add_against(parser)
     options = parser.parse_args()
     if min(options.keys) < LEAST_KEYS:
         parser.error(f"--keys must be at least {LEAST_KEYS}")
     if options.against:
-        systems[options.against] = lambda stack: Insi(stack, insid=options.against)
-        options.systems.append(options.against)
+        systems[OTHER_BUILD] = lambda stack: Insi(stack, insid=options.against)
+        options.systems.append(OTHER_BUILD)
+    if options.json:
+        options.json.write_text("{}\n")
     sys.stdout.reconfigure(line_buffering=True)
     for keys in options.keys:
         for name in options.systems:
@@ -315,8 +323,14 @@ def main() -> None:
             if program and not shutil.which(program, path=servers.PATH):
                 print(f"{program} is not installed: left out")
                 continue
-            print(f"{name}{f' {servers.version(program)}' if program else ''}, {keys:,} keys")
-            measure(systems[name], keys, options)
+            titles = {"insi": "INSI", "insi-disk": "INSI, disk", "nats": "NATS"}
+            title = titles.get(name, name)
+            if program or name == "insi":
+                title += f" {servers.version(program or binaries.INSID)}"
+            print(f"{title}, {keys:,} keys")
+            for what, figure in measure(systems[name], keys, options):
+                if options.json:
+                    add_row(options.json, f"{keys:,} keys: {what}", {title: [figure]})
 
 
 if __name__ == "__main__":

@@ -20,6 +20,7 @@ import argparse
 import contextlib
 import itertools
 import os
+import random
 import statistics
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -83,11 +84,12 @@ def serving(options, count, insid=binaries.INSID):
 
 
 def take_turns(options, attribute, *loads):
-    """Returns for each load this attribute of its runs. Every other turn has the reverse order, so
-    that no load always follows the same one."""
-    values = {run: [] for run in loads}
+    """Returns for each load this attribute of its runs. The order is shuffled, so that no load
+    always follows the same one. Every other turn reverses it, which cancels a steady drift."""
+    values, order = {run: [] for run in loads}, []
     for turn in range(options.turns):
-        for run in reversed(loads) if turn % 2 else loads:
+        order = order[::-1] if turn % 2 else random.sample(loads, len(loads))
+        for run in order:
             values[run].append(getattr(run(), attribute))
     return values.values()
 

@@ -1,6 +1,7 @@
 // The bench program of the TypeScript library. tests/clients/README.md describes its arguments.
 import assert from "node:assert/strict";
 import { request } from "node:http";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { connect } from "insi";
 
@@ -76,8 +77,20 @@ async function soak(seconds, tasks) {
   return { rounds };
 }
 
-async function measure(mode, count, tasks) {
+async function afterRests(call, count, restMs) {
+  let ms = 0;
+  while (count-- > 0) {
+    await sleep(restMs);
+    const begun = performance.now();
+    await call();
+    ms += performance.now() - begun;
+  }
+  return { seconds: ms / 1000 };
+}
+
+async function measure(mode, count, tasks, restMs) {
   if (mode in CALLS) await repeat(CALLS[mode], Math.max(count / 10, WARM_UP), tasks);
+  if (restMs) return afterRests(CALLS[mode], count, restMs);
   const [begun, used] = [performance.now(), process.cpuUsage()];
   await (mode in CALLS ? repeat(CALLS[mode], count, tasks) : { work, blob }[mode](count, tasks));
   const { user, system } = process.cpuUsage(used);

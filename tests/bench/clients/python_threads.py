@@ -44,6 +44,13 @@ def repeat(call, count, threads):
             future.result()
 
 
+def after_rest(call, rest_ms):
+    time.sleep(rest_ms / 1000)
+    began = time.perf_counter()
+    call()
+    return time.perf_counter() - began
+
+
 def work(count, threads):
     numbers, enough = itertools.count(1), threading.Event()
 
@@ -85,10 +92,12 @@ def main(mode, *numbers):
         began = time.perf_counter()
         {"work": work, "blob": blob}[mode](*numbers)
     else:
-        count, threads = numbers
+        count, threads, *rest = numbers
         calls = {"get": lambda: db.get("bench"), "set": lambda: db.set("bench", VALUE)}
         call = (calls | bare(threads))[mode]
         repeat(call, count // 10, threads)
+        if rest:
+            return {"seconds": sum(after_rest(call, *rest) for _ in range(count))}
         began = time.perf_counter()
         repeat(call, count, threads)
     return {"seconds": time.perf_counter() - began}

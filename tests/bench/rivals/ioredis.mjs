@@ -1,8 +1,10 @@
-// `get|set COUNT N` for ioredis, on the Redis at REDIS_PORT. Its docs advise auto-pipelining for
-// concurrent calls.
+// `get|set COUNT N [REST_MS]` for ioredis, on the Redis at REDIS_PORT. Its docs advise
+// auto-pipelining for concurrent calls.
+import { setTimeout as sleep } from "node:timers/promises";
+
 import Redis from "ioredis";
 
-const [count, callers] = process.argv.slice(3).map(Number);
+const [count, callers, restMs] = process.argv.slice(3).map(Number);
 const port = Number(process.env.REDIS_PORT);
 const db = new Redis({ host: "127.0.0.1", port, enableAutoPipelining: callers > 1 });
 const value = "x".repeat(64);
@@ -18,7 +20,12 @@ async function repeat(left) {
 
 await db.set("bench", value);
 await repeat(Math.max(count / 10, WARM_UP));
-const begun = performance.now();
-await repeat(count);
-console.log(JSON.stringify({ seconds: (performance.now() - begun) / 1000 }));
+let ms = 0;
+for (let round = restMs ? count : 1; round > 0; round--) {
+  if (restMs) await sleep(restMs);
+  const begun = performance.now();
+  await (restMs ? call() : repeat(count));
+  ms += performance.now() - begun;
+}
+console.log(JSON.stringify({ seconds: ms / 1000 }));
 await db.quit();

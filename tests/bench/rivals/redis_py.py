@@ -1,4 +1,4 @@
-"""`threads|asyncio get|set COUNT N` for redis-py, on the Redis at REDIS_PORT."""
+"""`threads|asyncio get|set COUNT N [REST_MS]` for redis-py, on the Redis at REDIS_PORT."""
 
 import asyncio
 import concurrent.futures
@@ -29,6 +29,18 @@ def with_threads(command: tuple[str, ...], count: int, callers: int) -> float:
     return time.perf_counter() - began
 
 
+def after_rests(command: tuple[str, ...], count: int, rest_ms: int) -> float:
+    db, seconds = redis.Redis(**ADDRESS), 0.0
+    for _ in range(count // 10):
+        db.execute_command(*command)
+    for _ in range(count):
+        time.sleep(rest_ms / 1000)
+        began = time.perf_counter()
+        assert db.execute_command(*command)
+        seconds += time.perf_counter() - began
+    return seconds
+
+
 async def with_tasks(command: tuple[str, ...], count: int, callers: int) -> float:
     async def loop(numbers: Iterator[int]) -> None:
         for _ in numbers:
@@ -41,11 +53,14 @@ async def with_tasks(command: tuple[str, ...], count: int, callers: int) -> floa
         return time.perf_counter() - began
 
 
-def main(kind: str, mode: str, count: str, callers: str) -> None:
+def main(kind: str, mode: str, count: str, callers: str, rest_ms: str = "") -> None:
     commands = {"get": ("GET", "bench"), "set": ("SET", "bench", VALUE)}
     redis.Redis(**ADDRESS).set("bench", VALUE)
     load = commands[mode], int(count), int(callers)
-    seconds = with_threads(*load) if kind == "threads" else asyncio.run(with_tasks(*load))
+    if rest_ms:
+        seconds = after_rests(commands[mode], int(count), int(rest_ms))
+    else:
+        seconds = with_threads(*load) if kind == "threads" else asyncio.run(with_tasks(*load))
     print(json.dumps({"seconds": seconds}))
 
 

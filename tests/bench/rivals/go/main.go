@@ -1,6 +1,6 @@
-// Peers puts the same load on INSI, etcd or NATS, each through its own Go library.
+// Peers puts the same load on INSI, etcd, NATS or Redis, each through its own Go library.
 //
-//	peers insi|insi-fixed|etcd|nats get|set|large|jobs SECONDS CALLERS ENDPOINT...
+//	peers insi|insi-fixed|etcd|nats|redis get|set|large|jobs SECONDS CALLERS ENDPOINT...
 //
 // It prints the rate, and its own microseconds of processor time for each call.
 // Each caller waits for the result of a call before the next. For jobs it pushes one, and waits
@@ -45,9 +45,10 @@ func main() {
 		"insi-fixed": func(endpoints []string) system { return connectINSI(endpoints, false) },
 		"etcd":       connectEtcd,
 		"nats":       connectNATS,
+		"redis":      connectRedis,
 	}
 	if len(os.Args) < 6 || connect[os.Args[1]] == nil {
-		log.Fatal("usage: peers insi|insi-fixed|etcd|nats get|set|large|jobs SECONDS CALLERS ENDPOINT...")
+		log.Fatal("usage: peers insi|insi-fixed|etcd|nats|redis get|set|large|jobs SECONDS CALLERS ENDPOINT...")
 	}
 	length, callers := must(time.ParseDuration(os.Args[3]+"s")), must(strconv.Atoi(os.Args[4]))
 	connected := connect[os.Args[1]](os.Args[5:])

@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"github.com/redis/go-redis/v9"
 	etcd "go.etcd.io/etcd/client/v3"
 	"insi.internal/insi"
 )
@@ -51,6 +52,15 @@ func connectINSI(endpoints []string, followLeader bool) system {
 			}()
 			return func(value []byte) error { _, err := queue.Push(ctx, value); return err }
 		},
+	}
+}
+
+// Each caller gets a connection, so that all waiting SETs share one sync.
+func connectRedis(endpoints []string) system {
+	db := redis.NewClient(&redis.Options{Addr: endpoints[0], PoolSize: 1024})
+	return system{
+		get: func(key string) ([]byte, error) { return db.Get(ctx, key).Bytes() },
+		set: func(key string, value []byte) error { return db.Set(ctx, key, value, 0).Err() },
 	}
 }
 
