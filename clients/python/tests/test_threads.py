@@ -311,6 +311,52 @@ def test_the_child_of_a_fork_is_another_consumer(db):
     assert db.get("parent").value != db.get("child").value
 
 
+def interrupt_a_hold(db, monkeypatch, interrupt):
+    """Calls `interrupt` with a job, while a commit that holds this job is under way."""
+
+    def send(*arguments):
+        monkeypatch.setattr("insi._tx._commit_in_order", original)
+        interrupt(job)
+        return original(*arguments)
+
+    original = insi._tx._commit_in_order
+    db.queue("q").push("x")
+    job = db.queue("q").pop()
+    monkeypatch.setattr("insi._tx._commit_in_order", send)
+    with pytest.raises(insi.LeaseLost):
+        db.tx().holds(job).set("progress", "late").commit()
+    assert db.get("progress").value == "saved"
+
+
+def save_and_ack(db, job):
+    db.tx().holds(job).set("progress", "saved").commit()
+    job.ack()
+
+
+def test_a_signal_handler_does_not_wait_for_the_commit_that_it_interrupts(db, monkeypatch):
+    def interrupt(job):
+        earlier = signal.signal(signal.SIGUSR1, lambda *_: save_and_ack(db, job))
+        signal.raise_signal(signal.SIGUSR1)
+        signal.signal(signal.SIGUSR1, earlier)
+
+    interrupt_a_hold(db, monkeypatch, interrupt)
+
+
+def test_the_child_of_a_fork_does_not_wait_for_a_commit_of_its_parent(db, monkeypatch):
+    def in_another_thread(job):
+        with ThreadPoolExecutor() as pool:
+            pool.submit(save_and_ack, db, job).result()
+
+    def interrupt(job):
+        fork = multiprocessing.get_context("fork")
+        child = fork.Process(target=in_another_thread, args=[job], daemon=True)
+        child.start()
+        child.join(30)
+        child.kill()
+
+    interrupt_a_hold(db, monkeypatch, interrupt)
+
+
 def test_a_command_that_owns_its_signals_stops_and_calls_the_foreign_handler(db):
     def handle(job):
         signal.raise_signal(signal.SIGTERM)

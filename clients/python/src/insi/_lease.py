@@ -2,6 +2,8 @@
 
 import contextlib
 import math
+import os
+import threading
 from collections.abc import Iterable, Iterator
 
 from . import errors
@@ -94,6 +96,7 @@ class Turn:
         self.ended = session.runtime.flag()
         self.since = now()
         """When it began, or when it or one ahead has last succeeded."""
+        self.pid, self.thread = os.getpid(), threading.get_ident()
         self._ahead = ahead
         self._timeout = session.timeout
 
@@ -108,7 +111,7 @@ class Turn:
 
 
 def last_turns(leases: Iterable["Lease | None"]) -> list[Turn]:
-    return [turn for lease in leases if lease for turn in lease.extensions[-1:]]
+    return [turn for lease in leases if lease for turn in lease.running_extensions()[-1:]]
 
 
 class Lease:
@@ -138,8 +141,7 @@ class Lease:
         self._path, self._body, self._field = path, body, field
         self._keeper: Task | None = None
         self._is_returned = False
-        self.extensions: list[Turn] = []
-        """The transactions that hold the job, and have not ended."""
+        self._extensions: list[Turn] = []  # the transactions that hold the job, and have not ended
 
     @property
     def left(self) -> float:
@@ -194,14 +196,26 @@ class Lease:
     @contextlib.contextmanager
     def extending(self, turn: Turn) -> Iterator[None]:
         """Surrounds a transaction that extends the lease, so that `join` waits for it."""
-        self.extensions.append(turn)
+        self._extensions.append(turn)
         try:
             yield
         finally:
-            self.extensions.remove(turn)
+            self._extensions.remove(turn)
+
+    def running_extensions(self) -> list[Turn]:
+        """Those that can end while the caller waits.
+
+        Those of a fork's parent cannot. Nor can one that a signal handler has interrupted in this
+        thread, and the others may be waiting for that one.
+        """
+        if not self._extensions or self._session.runtime.can_cancel:  # tasks share their thread
+            return self._extensions
+        pid, thread = os.getpid(), threading.get_ident()
+        turns = [turn for turn in self._extensions.copy() if turn.pid == pid]
+        return [] if any(turn.thread == thread for turn in turns) else turns
 
     async def join_extensions(self) -> None:
-        for turn in self.extensions.copy():
+        for turn in self.running_extensions().copy():
             await turn.ended.wait()
 
     def revoke(self) -> None:
