@@ -25,7 +25,7 @@
 
 /* ---- batches ---- */
 
-/* The numbers are stored. A state gives way only to a later one. */
+/* The numbers are stored. A batch can move to any later state in this list, but never back. */
 enum batch_state { BATCH_FILLING, BATCH_ABANDONED, BATCH_SEALED, BATCH_CANCELLED };
 
 struct batch_view {
