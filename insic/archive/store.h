@@ -24,9 +24,10 @@ struct archive_store {
     uint64_t unbroken_from;     /* no entry is missing from here to the end */
     struct archive_file backup; /* the newest; zeros: none */
     uint64_t backup_bytes;
-    uint64_t log_bytes;            /* since that backup */
-    uint64_t oldest_ms, newest_ms; /* the dates of its files, when it was opened; 0: none */
-    uint64_t list_due_ms;          /* boot time: when to check for removed log files */
+    uint64_t log_bytes;   /* since that backup */
+    uint64_t list_due_ms; /* boot time: when to check for removed log files */
+    /* When it was opened: the dates of its second (or only) backup and newest file; 0: none. */
+    uint64_t second_ms, newest_ms;
 
     char log_part[ARCHIVE_PATH_BYTES], backup_part[ARCHIVE_PATH_BYTES];
     int fd; /* of log_part; -1: all entries are synced */

@@ -137,8 +137,9 @@ static int archiver_run(struct archiver *archiver)
     return archiver->chores.has_failed ? E_IO : 0;
 }
 
-/* "3m" means months in restic and borg. An archiver that has really kept minutes leaves no archive
- * of more than a day, so such an archive loses nothing. */
+/* "3m" means months in restic and borg. An archiver that has really kept minutes leaves less than a
+ * day after its second backup, so a longer archive loses nothing. The first backup proves nothing:
+ * it stays from one run to the next, which may be a week later. */
 static void archiver_check_minutes(struct archiver *archiver, const char *keep)
 {
     char *unit;
@@ -148,7 +149,7 @@ static void archiver_check_minutes(struct archiver *archiver, const char *keep)
         return;
     print_error("Warning", "--keep %s means minutes, not months; write %lumin or %lud", keep, count,
                 count * 30);
-    if (archiver->store.newest_ms <= archiver->store.oldest_ms + ARCHIVER_DAY_MS)
+    if (archiver->store.newest_ms <= archiver->store.second_ms + ARCHIVER_DAY_MS)
         return;
     print_error("Warning", "the archive spans more than a day, so nothing is deleted until you "
                            "correct --keep");

@@ -437,6 +437,22 @@ def test_minutes_that_may_mean_months_delete_no_long_past(node, archive):
     assert archive.backups()[0] == second
 
 
+def test_a_weekly_run_that_keeps_minutes_still_deletes(make_cluster, tmp_path):
+    cluster = make_cluster()
+    archive, node = Archive(cluster, tmp_path), cluster.nodes[0]
+    clock = Clock(cluster, node)
+    cluster.start()
+    for week in range(4):
+        ahead_ms = week * 7 * DAY_MS
+        clock.set(ahead_ms / 1000)
+        with closing(node.root()) as root:
+            until(lambda: excerpt(root, 0)[0].shift_ms > ahead_ms - DAY_MS, "a new date", pause=0.1)
+        put(node)
+        env = {"PATH": "/usr/bin:/bin", "INSI_TEST_WALL_OFFSET_MS": str(ahead_ms)}
+        archive.catch_up("--keep", "30m", env=env)
+        assert len(archive.backups()) == min(week + 1, 2)
+
+
 def test_no_clock_makes_retention_delete_the_newest_point(make_cluster, tmp_path):
     cluster = make_cluster()
     archive, node = Archive(cluster, tmp_path), cluster.nodes[0]
