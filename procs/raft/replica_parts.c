@@ -99,6 +99,7 @@ static void replica_make_joining(struct replica *replica, bool has_log)
                                             .peers = replica->peers,
                                             .loop = replica->loop,
                                             .has_log = has_log,
+                                            .misses_log = replica->marks.has[MARK_OLD_MAPS],
                                             .is_forced = replica_is_forced(replica),
                                             .is_replaced = is_replaced,
                                             .hooks = {.found = replica_found,

@@ -31,7 +31,8 @@ static void founding_log_dispute(struct founding *founding, const struct peer *f
              LOG_STR("founder", founder),
              LOG_STR("reason", answer->verdict == PEER_VERDICT_WAIT
                                    ? "that node was started with --found"
-                                   : "its configuration has a different defaultLeader"));
+                                   : "its configuration has a different defaultLeader, or its log "
+                                     "is missing; run insid --diagnose there"));
 }
 
 void founding_note(struct founding *founding, const struct peer *from,
@@ -43,7 +44,8 @@ void founding_note(struct founding *founding, const struct peer *from,
         return;
     if (answer->verdict == PEER_VERDICT_WAIT && strcmp(name, founding->node) < 0)
         founding->rival_ns = now_ns;
-    if (founding->is_default && !founding_leaves_it_to_us(founding, answer)) {
+    if (founding->is_default && !founding->misses_log &&
+        !founding_leaves_it_to_us(founding, answer)) {
         founding_log_dispute(founding, from, answer, now_ns);
         return;
     }
@@ -54,9 +56,9 @@ void founding_note(struct founding *founding, const struct peer *from,
 
 void founding_answer(const struct founding *founding, struct peer_join_answer *answer)
 {
+    const bool objects = founding->is_forced || founding->misses_log;
     answer->verdict = founding->is_forced ? PEER_VERDICT_WAIT : PEER_VERDICT_NO_CLUSTER;
-    answer->leader =
-        slice_text(founding->is_forced ? founding->node : founding->config->default_leader);
+    answer->leader = slice_text(objects ? founding->node : founding->config->default_leader);
 }
 
 /* ---- the verdict ---- */

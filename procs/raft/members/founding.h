@@ -8,6 +8,8 @@
  *      names the peer's cluster, and a node reads its disk before it talks to others.
  *   4. If several nodes want to found one, --found goes before defaultLeader, then the smaller
  *      name.
+ *   5. A node that misses its log agrees to no other founder, because its maps may be the last
+ *      copy. As defaultLeader it needs answers, but no agreement: it stops instead of founding.
  *
  * joining.h sends the requests and acts on the verdict. admission.h answers other nodes. Everything
  * that the struct points to is borrowed for life.
@@ -30,6 +32,7 @@ struct founding {
     const struct peers *peers;
     bool is_default;                    /* this node is defaultLeader */
     bool is_forced;                     /* it was started with --found */
+    bool misses_log;                    /* rule 5 */
     uint64_t since_ns;                  /* the start of this process */
     uint64_t agreed_ns[LIMIT_NODES];    /* when each node of the file last agreed */
     uint64_t rival_ns;                  /* when a node with --found that goes first last answered */

@@ -437,7 +437,8 @@ void joining_init(struct joining *joining, const struct joining_options *options
                           .node = options->node,
                           .peers = options->peers,
                           .is_default = strcmp(options->config->default_leader, options->node) == 0,
-                          .is_forced = options->is_forced};
+                          .is_forced = options->is_forced,
+                          .misses_log = options->misses_log};
 }
 
 void joining_begin(struct joining *joining)

@@ -53,6 +53,7 @@ struct joining_options {
     struct peers *peers;
     struct loop *loop;
     bool has_log;
+    bool misses_log;  /* rule 5 of founding.h */
     bool is_forced;   /* the node was started with --found */
     bool is_replaced; /* rule 5, from an earlier start */
     struct joining_hooks hooks;

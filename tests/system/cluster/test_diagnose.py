@@ -297,6 +297,26 @@ def test_nodes_without_their_logs_join_a_cluster_but_found_none(three):
     assert all(has_value(node.data) for node in three.nodes)
 
 
+def test_an_empty_founder_waits_for_a_node_that_has_only_its_maps(three):
+    *others, last = three.nodes
+    with closing(last.root()) as client:
+        expect(client.set("newest", "x"), 200)
+    three.wait_equal()
+    for node in three.nodes:
+        assert node.stop() == 0
+    lose_log(last)
+    for node in others:
+        resolve(node, "start-empty")
+    first, position = others[0], others[0].log.size()
+    for node in three.nodes:
+        node.start(wait=False)
+    until(lambda: first.log.find("founding_disputed", position) or last.is_ready(), "a verdict")
+    assert not last.is_ready()
+    assert last.stop() == 0
+    assert has_value(resolve(last, "start-empty"))
+    assert kept(last.start()) == []
+
+
 @pytest.mark.root
 def test_a_volume_that_became_read_only_is_named(make_cluster, disk_of):
     cluster = make_cluster(1)
