@@ -279,6 +279,7 @@ static int undo_run(struct undo *undo)
         error = error != 0 ? error : undo_ask();
         error = error != 0 ? error : undo_report(undo, temporary_node_check(&undo->node));
         undo->settings.is_plan = undo->settings.is_dry = false;
+        undo->settings.is_confirmed = true;
     }
     return error != 0 ? error : undo_copy(undo);
 }

@@ -78,7 +78,7 @@ static int copy_run_keys(struct copy *copy, const struct arguments *arguments)
     int error = copy_enter(copy, arguments);
     error = error != 0 ? error : copy_keys(copy, arguments->list[0]);
     error = error != 0 ? error : copy_cache_report(copy, arguments->list[0]);
-    if (error == 0 && copy->is_undo)
+    if (error == 0 && copy->is_undo && !copy->is_confirmed)
         copy_deletions_warn(copy, arguments->list[0]);
     if (error != 0 || !copy_report_is_empty(copy))
         return error;

@@ -43,7 +43,8 @@ struct copy {
     json_int_t overwrite_before; /* 0: nothing is overwritten */
     bool is_undo;
     bool is_dry;
-    bool is_plan; /* a dry run that a question follows */
+    bool is_plan;      /* a dry run that a question follows */
+    bool is_confirmed; /* the run after that question */
 
     bool is_json;
     bool is_again; /* it replaces a queue's cursor of another point */

@@ -53,6 +53,7 @@ class Mistake:
                 while b"[y/N]" not in said:
                     said += (part := process.stderr.read1())
                     assert part, said
+                self.plan = said
                 yield process, ours
             finally:
                 process.kill()
@@ -209,6 +210,17 @@ def test_a_point_after_the_mistake_gets_a_hint(mistake):
     index_of(mistake.root.delete("k"))
     run = mistake.undo("keys", "k", "--yes", "--before", index_of(mistake.root.set("other", "")))
     assert run.status == 1 and "take an earlier point" in run.error
+
+
+def test_only_the_plan_looks_for_deletions_before_the_point(mistake):
+    for key in "k", "k2":
+        index_of(mistake.root.set(key, "old"))
+    index_of(mistake.root.delete("k2"))
+    mistake.keys = "keys", "k", "--before", index_of(mistake.root.delete("k"))
+    with mistake.asking() as (process, terminal):
+        assert b"just before the point" in mistake.plan
+        os.write(terminal, b"y\n")
+        assert b"just before the point" not in process.stderr.read() and process.wait(30) == 0
 
 
 def test_the_time_of_an_audit_line_gets_a_warning_with_the_index_that_works(mistake):
