@@ -442,15 +442,17 @@ def test_a_weekly_run_that_keeps_minutes_still_deletes(make_cluster, tmp_path):
     archive, node = Archive(cluster, tmp_path), cluster.nodes[0]
     clock = Clock(cluster, node)
     cluster.start()
-    for week in range(4):
-        ahead_ms = week * 7 * DAY_MS
+
+    def run_after(ahead_ms):
         clock.set(ahead_ms / 1000)
         with closing(node.root()) as root:
             until(lambda: excerpt(root, 0)[0].shift_ms > ahead_ms - DAY_MS, "a new date", pause=0.1)
         put(node)
         env = {"PATH": "/usr/bin:/bin", "INSI_TEST_WALL_OFFSET_MS": str(ahead_ms)}
         archive.catch_up("--keep", "30m", env=env)
-        assert len(archive.backups()) == min(week + 1, 2)
+        return len(archive.backups())
+
+    assert [run_after(week * 7 * DAY_MS) for week in range(4)] == [1, 2, 2, 2]
 
 
 def test_no_clock_makes_retention_delete_the_newest_point(make_cluster, tmp_path):
