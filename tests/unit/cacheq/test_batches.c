@@ -82,6 +82,21 @@ Test(batches, a_cancel_takes_turns_with_queues_and_keeps_only_the_first_failures
     cr_assert_eq(cacheq.used_bytes + quota_used(), 0);
 }
 
+Test(batches, a_cancel_gives_the_place_of_a_leased_part_to_a_waiter)
+{
+    struct command limit = command_for(COMMAND_QUEUE_NEW_OPTIONS, "q");
+    limit.max_leased = 1;
+    cr_assert_eq(apply(&limit), 0);
+    push_parts(1, "part");
+    cr_assert_str_eq(take("q", LEASE_MS, 1), "part/1");
+    cr_assert_eq(push("q", "plain"), 0);
+    (void)wait_to_take(SESSION_A, "q", 1000, LEASE_MS);
+    cr_assert_eq(length("q"), 1);
+    cr_assert_eq(apply_to_batch(COMMAND_BATCH_CANCEL), 0);
+    elapse(0);
+    cr_assert_eq(length("q"), 0);
+}
+
 Test(batches, a_purge_frees_memory_even_of_the_smallest_parts)
 {
     static char value[LIMIT_BATCH_BULK_VALUE_BYTES + 1];
