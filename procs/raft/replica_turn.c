@@ -216,11 +216,12 @@ void replica_hook_workers(struct replica *replica, struct worker_streams_hooks *
 
 /* ---- the end of a turn ---- */
 
-/* After many writes and a quiet second, returns the memory that malloc keeps. */
+/* After many writes and a second with few, returns the memory that malloc keeps. A node in service
+ * may never have a second without any. */
 void replica_on_trim_timer(void *arg)
 {
     struct replica *replica = arg;
-    if (replica->trim.bytes == replica->trim.seen_bytes) {
+    if (replica->trim.bytes - replica->trim.seen_bytes < REPLICA_TRIM_BYTES) {
         malloc_trim(0);
         replica->trim.trimmed_bytes = replica->trim.bytes;
         return;

@@ -3,10 +3,14 @@ nothing."""
 
 import itertools
 import os
+import re
 import resource
+import signal
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
@@ -131,6 +135,29 @@ def test_a_write_after_a_pause_is_answered_before_memory_is_measured(
             until(held.exists, "the worker measures after the write")
         finally:
             held.write_text("continue")
+
+
+@pytest.mark.skipif(binaries.sanitized(), reason="sanitized programs have another malloc")
+def test_raft_returns_the_memory_of_a_burst_while_a_few_writes_continue(cluster, node):
+    token, status = cluster.create_key("tenant"), Path(f"/proc/{node.worker('raft').pid}/status")
+
+    def raft_mib():
+        return int(re.search(r"RssAnon:\s+(\d+)", status.read_text())[1]) >> 10
+
+    def write(value):
+        with closing(node.client(token)) as client:
+            return expect(client.set("k", value), 200)
+
+    idle_mib = raft_mib()
+    with ThreadPoolExecutor(16) as pool:
+        node.signal_worker("storage", signal.SIGSTOP)  # so that the entries pile up in raft
+        try:
+            writes = pool.map(write, ["v" * 900_000] * 16)
+            until(lambda: raft_mib() >= idle_mib + 10, "raft holds the burst")
+        finally:
+            node.signal_worker("storage", signal.SIGCONT)
+        list(writes)
+    until(lambda: write("v") and raft_mib() < idle_mib + 6, "raft returns the memory", 15, 0.05)
 
 
 def test_announced_bodies_take_no_memory_before_they_arrive(make_cluster):
