@@ -134,3 +134,5 @@ def test_it_installs_outside_the_checkout(run, tmp_path, source):
     program = "import insi.aio; print(insi.__file__, insi.connect().counter('n').add(7))"
     assert run(PYTHON, "-c", program, PYTHONPATH=site) == f"{site}/insi/__init__.py 7\n"
     assert (site / "insi/py.typed").exists()
+    version = run(PYTHON, "-c", "import insi; print(insi.__version__)", PYTHONPATH=site).strip()
+    assert (site / f"insi-{version}.dist-info").exists()

@@ -80,6 +80,8 @@ from .errors import (
     ValueTooLarge,
 )
 
+__version__ = "1.0.0"
+
 if TYPE_CHECKING:
     from . import aio as aio
 else:
