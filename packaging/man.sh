@@ -2,7 +2,7 @@
 # Prints a manual page from the help of a program: man.sh PROGRAM SECTION DOCUMENTATION
 set -eu
 program=$1 name=$(basename "$1") section=$2 documentation=$3
-version=$("$program" --version | cut -d ' ' -f 2)
+version=$(sed -n 's/^#define INSI_VERSION "\(.*\)"/\1/p' base/version.h)
 
 verbatim() {
     echo .nf

@@ -13,6 +13,21 @@ usage() {
     echo '       insi-offsite fetch REMOTE DIR [--before INDEX|TIME]'
 }
 
+help() {
+    cat <<END
+insi-offsite - copy INSI's archives to an rclone remote, and back
+
+$(usage)
+
+push   uploads the new files of each archive in DIR, such as /var/lib/insi-archive
+fetch  downloads the newest backup and the writes after it, for 'insid --restore DIR';
+       with --before, what a restore to that point needs
+
+REMOTE is a path of rclone, such as offsite:insi-archive. Describe the remote in
+/etc/insi/rclone.conf, or in the file that RCLONE_CONFIG names.
+END
+}
+
 fail() {
     echo "insi-offsite: $1" >&2
     exit 1
@@ -172,7 +187,7 @@ case $#:${1-}:${4-} in
 3:push:) push "${2%/}" "${3%/}" ;;
 3:fetch:) fetch "${2%/}" "$3" ;;
 5:fetch:--before) fetch "${2%/}" "$3" "$5" ;;
-1:--help:) usage ;;
+1:--help:) help ;;
 *)
     usage >&2
     exit 2

@@ -7,10 +7,7 @@ work=$folder/deb
 root=$work/insi
 here=packaging/deb
 
-# Each commit is a newer version than its parents. A source tree without history is the release.
-version=$(sed -n 's/^#define INSI_VERSION "\(.*\)"/\1/p' base/version.h)
-commit=$(TZ=UTC git log -1 --date=format-local:%Y%m%d.%H%M%S --format=%cd.%h 2>/dev/null || true)
-version=$version${commit:++git$commit}
+version=$($here/version.sh)
 arch=$(dpkg --print-architecture)
 export SOURCE_DATE_EPOCH="$(git log -1 --format=%ct 2>/dev/null || date +%s)"
 
@@ -18,7 +15,7 @@ rm -rf "$work" "$folder"/insi_*.deb
 mkdir -p "$work/debian" "$root/DEBIAN" "$root/etc/init.d" "$root/etc/logrotate.d"
 "$make" --no-print-directory install DESTDIR="$root" PREFIX=/usr \
     ZSH_COMPLETION=share/zsh/vendor-completions >/dev/null
-strip --remove-section=.comment "$root"/usr/bin/* "$root"/usr/libexec/insi/insi-*
+strip --remove-section=.comment "$root"/usr/bin/insi[cd] "$root"/usr/libexec/insi/insi-*
 gzip -9n "$root"/usr/share/man/man?/*
 gzip -9n >"$root/usr/share/doc/insi/changelog.gz" <<END
 insi ($version) unstable; urgency=medium
@@ -33,7 +30,7 @@ install -m 0644 packaging/insi.logrotate "$root/etc/logrotate.d/insi"
 
 # dpkg-shlibdeps reads a source package's control file, and finds out which libraries are needed.
 printf 'Source: insi\n\nPackage: insi\nArchitecture: any\n' >"$work/debian/control"
-libraries=$(cd "$work" && dpkg-shlibdeps -O insi/usr/bin/* insi/usr/libexec/insi/insi-* |
+libraries=$(cd "$work" && dpkg-shlibdeps -O insi/usr/bin/insi[cd] insi/usr/libexec/insi/insi-* |
     sed -n 's/^shlibs:Depends=//p')
 sed -e "s/@VERSION@/$version/" -e "s/@ARCH@/$arch/" -e "s/@LIBRARIES@/$libraries/" \
     -e "s/@SIZE@/$(du -sk --apparent-size "$root/usr" | cut -f 1)/" $here/control \
