@@ -1,4 +1,7 @@
 // Compiles the library twice: to ES modules in dist, and to CommonJS in dist/cjs.
+//
+// npm runs this as the script `prepare` when it installs from a folder or from git. The tarball
+// is compiled already, and npm would warn of that script, so `prepack` removes it until `postpack`.
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 

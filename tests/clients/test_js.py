@@ -199,22 +199,33 @@ await db.close();
 """
 
 
-def test_the_tarball_installs_elsewhere_and_runs_the_readme(api, variables, tmp_path):
-    # Packing builds, which must not happen under the other tests' feet.
-    checkout, project = tmp_path / "checkout", tmp_path / "project"
-    shutil.copytree(LIBRARY, checkout, ignore=shutil.ignore_patterns("node_modules", "dist"))
+EXAMPLES = re.findall(r"(?ms)^```ts\n(.*?)^```$", (LIBRARY / "README.md").read_text())
+FIRST_OUTPUT = "hello\n99n\ninvoice for 2 apples\n"
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    """A copy of the sources: npm builds, which must not happen under the other tests' feet."""
+    ignored = shutil.ignore_patterns("node_modules", "dist")
+    return shutil.copytree(LIBRARY, tmp_path / "insi/clients/js", ignore=ignored)
+
+
+def test_the_tarball_installs_elsewhere_and_runs_the_readme(api, variables, checkout, tmp_path):
+    project = tmp_path / "project"
     (checkout / "node_modules").symlink_to(LIBRARY / "node_modules")
     project.mkdir()
     run("npm", "pack", "--pack-destination", project, folder=checkout)
+    assert (checkout / "package.json").read_text() == (LIBRARY / "package.json").read_text()
     shutil.rmtree(checkout)
 
     (project / "package.json").write_text('{"type":"module"}')
     pinned = json.loads((LIBRARY / "package.json").read_text())["devDependencies"]
     packages = [*project.glob("*.tgz"), *(f"{n}@{pinned[n]}" for n in ("keyv", "@types/node"))]
-    run("npm", "install", "--prefer-offline", "--no-audit", *packages, folder=project)
+    printed = run("npm", "install", "--prefer-offline", "--no-audit", *packages, folder=project)
+    assert "script" not in printed
+    assert '"prepare"' not in (project / "node_modules/insi/package.json").read_text()
 
-    examples = re.findall(r"(?ms)^```ts\n(.*?)^```$", (LIBRARY / "README.md").read_text())
-    for number, example in enumerate(examples):
+    for number, example in enumerate(EXAMPLES):
         (project / f"{number}.ts").write_text(example)
     (project / "required.cts").write_text(REQUIRED)
     (project / "imported.mts").write_text(IMPORTED)
@@ -227,12 +238,42 @@ def test_the_tarball_installs_elsewhere_and_runs_the_readme(api, variables, tmp_
     run(TOOLS / "tsc", folder=project)
     run("node", "imported.mjs", folder=project, **variables)
 
-    assert run("node", "0.js", folder=project, **variables) == "hello\n99n\ninvoice for 2 apples\n"
+    assert run("node", "0.js", folder=project, **variables) == FIRST_OUTPUT
 
     (project / "others.js").write_text(STOPPED)
-    others = [f"./{number}.js" for number in range(1, len(examples))]
+    others = [f"./{number}.js" for number in range(1, len(EXAMPLES))]
     assert "Hello" in run("node", "others.js", *others, folder=project, **variables)
     assert api.get("report").data == "done"
+
+
+def install_and_run(package: str, project: Path, variables: dict[str, str]) -> None:
+    project.mkdir()
+    (project / "package.json").write_text("{}")
+    (project / "first.mjs").write_text(EXAMPLES[0])
+    run("npm", "install", "--prefer-offline", "--no-audit", package, folder=project)
+    assert run("node", "first.mjs", folder=project, **variables) == FIRST_OUTPUT
+
+
+@pytest.mark.long
+def test_it_installs_from_the_folder_of_a_checkout(variables, checkout, tmp_path):
+    (checkout / "node_modules").symlink_to(LIBRARY / "node_modules")
+    install_and_run(f"file:{checkout}", tmp_path / "project", variables)
+
+
+@pytest.mark.long
+def test_it_installs_from_a_git_url(variables, checkout, tmp_path):
+    if [int(number) for number in run("npm", "--version").split(".")[:2]] < [11, 19]:
+        pytest.skip("needs npm 11.19")
+    repository = checkout.parents[1]
+    git = ["git", "-C", repository, "-c", "user.name=test", "-c", "user.email=test@example.org"]
+    for command in (["init"], ["add", "."], ["commit", "--no-gpg-sign", "-m", "test"]):
+        run(*git, *command)
+    url = re.search(r'npm install "(git.*)"', (LIBRARY / "README.md").read_text())[1]
+    url = url.replace("<URL of the repository>", f"file://{repository}")
+    url = url.replace("<commit>", run(*git, "rev-parse", "HEAD").strip())
+    install_and_run(url, tmp_path / "project", variables)
+    lock = json.loads((tmp_path / "project/package-lock.json").read_text())
+    assert lock["packages"]["node_modules/insi"]["resolved"] == url  # for npm ci
 
 
 def test_no_module_imports_itself():
