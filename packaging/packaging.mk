@@ -1,7 +1,7 @@
-# packaging.mk - what operators install: `make install`, `make service`, `make deb`, `make tarball`
+# packaging.mk - what operators install: `make install`, `service`, `deb`, `tarball` and `dist`
 # (included by the top Makefile).
 
-.PHONY: install uninstall service deb deps-deb tarball install-tarball
+.PHONY: install uninstall service deb deps-deb tarball install-tarball dist deps-dist
 
 PREFIX   ?= /usr/local
 BASH_COMPLETION := share/bash-completion/completions
@@ -10,7 +10,8 @@ IN       := $(DESTDIR)$(PREFIX)
 DOC      := $(IN)/share/doc/insi
 SERVICES := insi.service insi-archive.service
 TEXT_FILES := $(addprefix $(IN)/,$(SERVICES:%=lib/systemd/system/%) share/man/man8/insid.8 \
-	share/man/man1/insic.1 $(BASH_COMPLETION)/insic $(ZSH_COMPLETION)/_insic)
+	share/man/man8/insi-offsite.8 share/man/man1/insic.1 $(BASH_COMPLETION)/insic \
+	$(ZSH_COMPLETION)/_insic)
 
 ## make install       programs, documentation, manual pages, completion, and the units of systemd
 ##                    (DESTDIR= PREFIX=/usr/local)
@@ -35,6 +36,8 @@ install: all
 	    sed 's|@BIN@|$(PREFIX)/bin|' packaging/$$unit >$(IN)/lib/systemd/system/$$unit || exit; done
 	packaging/man.sh $(BUILD)/insid 8 $(PREFIX)/share/doc/insi/docs/ >$(IN)/share/man/man8/insid.8
 	packaging/man.sh $(BUILD)/insic 1 $(PREFIX)/share/doc/insi/docs/ >$(IN)/share/man/man1/insic.1
+	packaging/man.sh $(IN)/bin/insi-offsite 8 $(PREFIX)/share/doc/insi/docs/ \
+	    >$(IN)/share/man/man8/insi-offsite.8
 	cat packaging/completion.sh packaging/completion.bash >$(IN)/$(BASH_COMPLETION)/insic
 	ln -sf insic $(IN)/$(BASH_COMPLETION)/insid
 	(echo '#compdef insic insid'; cat packaging/completion.sh packaging/completion.zsh) \
@@ -76,3 +79,13 @@ tarball: deps-build
 	$(if $(CC_FOR_BUILD),$(error make tarball cannot cross-build: it bundles this machine's libraries))
 	$(Q)$(MAKE) --no-print-directory all
 	$(Q)packaging/tarball.sh $(TARBALL) $(MAKE)
+
+deps-dist:
+	$(call install_missing,$(DEPS_BUILD) $(DEPS_DEB) python3-venv $(if $(shell command -v npm),,npm))
+## make dist          the package, the tarball and the three client libraries, with SHA256SUMS
+##                    (DIST=build/dist; needs Node.js 20, and downloads the libraries' build tools)
+DIST ?= $(BUILD)/dist
+dist: deps-dist
+	$(if $(CC_FOR_BUILD),$(error make dist cannot cross-build: it bundles this machine's libraries))
+	$(Q)$(MAKE) --no-print-directory all deps-clients-js
+	$(Q)packaging/dist.sh $(DIST) $(MAKE)

@@ -63,7 +63,7 @@ test-more: deps-more
 LONG_PARTS = unit-long system-long nemesis 'test-upgrade MINUTES=5' system-san link-kills \
 	soak-files test-debian13 conformance test-faults 'test-openapi SEED=$(SEED)' \
 	test-newest-node test-generated test-arm64 test-celery-long test-js-long test-apps \
-	test-import test-oldest-openssl test-offsite test-containers test-site \
+	test-import test-dist test-oldest-openssl test-offsite test-containers test-site \
 	'&lint' '&sim-long' '&fuzz-long' soak-programs
 test-long: deps-more
 	+$(Q)$(submake) test-programs
@@ -310,6 +310,11 @@ test-oldest-openssl: all $(PRELOADS) $(BUILD)/tests/unit-base $(OLDEST_OPENSSL)/
 	    ldd $(LIBEXEC)/insi-raft | grep -qF $$LD_LIBRARY_PATH/libcrypto && \
 	    $(SUITE) criterion $@-unit $(BUILD)/tests/unit-base && \
 	    $(SUITE) pytest $@ $(call PARALLEL,3) -m quick tests/system $(PYTEST_ARGS)
+
+## make test-dist     the files of make dist, with the READMEs' programs (as root)
+.PHONY: test-dist
+test-dist: all deps-clients-js deps-clients-go
+	$(Q)$(GO_ENV) $(SUITE) pytest $@ tests/clients/test_dist.py $(PYTEST_ARGS)
 
 ## make test-offsite  an archive's way through rclone and an S3 server, and back (needs micromamba)
 .PHONY: test-offsite

@@ -1,8 +1,11 @@
 """make deb, make service: a machine gets a node, keeps its data, and is clean afterwards."""
 
+import json
 import re
 import shutil
 import subprocess
+from itertools import count, pairwise
+from pathlib import Path
 
 import pytest
 
@@ -15,7 +18,7 @@ CONFIG = "/etc/insi/cluster.yaml"
 SERVES = "insic --target node0 ready --wait 20s >/dev/null"
 CONFINED = "in force: system calls"
 OURS = """find /etc /usr/bin /usr/lib/systemd /usr/libexec /usr/local /usr/share/man /var/lib \
-    /var/log -name insi -o -name 'insi[cd.]*'"""
+    /var/log -name insi -o -name 'insi[cd.]*' -o -name 'insi-offsite*'"""
 
 # Writes numbers, and keeps the last one that was acknowledged.
 WRITER = """(until [ -e end ]; do
@@ -180,3 +183,88 @@ def test_the_shell_completes_what_the_help_lists(tmp_path):
     assert complete(tmp_path, "insid", "ctl", "status", "--") == ["--as"]
     manual = (tmp_path / "share/man/man1/insic.1").read_text("utf-8")
     assert ".SS queue pop\n" in manual and ".SS queue batch seal\n" in manual
+    manual = (tmp_path / "share/man/man8/insi-offsite.8").read_text("utf-8")
+    assert ".SH NAME\ninsi-offsite \\- copy" in manual and "fetch REMOTE DIR" in manual
+
+
+# ---- versions: all parts name the same release, and only its commit gives it to the package
+
+SOURCE = Path(binaries.SOURCE)
+SECONDS = count(1_800_000_000)
+
+
+def test_the_libraries_have_the_version_of_the_server():
+    version = re.search(r'INSI_VERSION "(.*)"', (SOURCE / "base/version.h").read_text())[1]
+    assert (
+        f'__version__ = "{version}"' in (SOURCE / "clients/python/src/insi/__init__.py").read_text()
+    )
+    assert f'const Version = "{version}"' in (SOURCE / "clients/go/doc.go").read_text()
+    for name in "package.json", "package-lock.json":
+        assert json.loads((SOURCE / "clients/js" / name).read_text())["version"] == version
+
+
+def in_shell(folder, script):
+    date = f"{next(SECONDS)} +0000"
+    variables = {"PATH": "/usr/local/bin:/usr/bin:/bin", "GIT_COMMITTER_DATE": date}
+    return subprocess.check_output(["sh", "-ec", script], cwd=folder, env=variables, text=True)
+
+
+def version_after(folder, script=":"):
+    return in_shell(folder, f"{script}; {SOURCE}/packaging/deb/version.sh").strip()
+
+
+COMMIT = "git add .; git commit -q --allow-empty -m change"
+RELEASE = "sed -i s/unreleased/2027-01-15/ CHANGELOG.md"
+BUILD = r"git\d{8}\.\d{6}\.[0-9a-f]+"
+
+
+@pytest.fixture
+def sources(tmp_path):
+    """A repository in which 1.0.0 is under development."""
+    if not (shutil.which("git") and shutil.which("dpkg")):
+        pytest.skip("needs git and dpkg")
+    (tmp_path / "base").mkdir()
+    (tmp_path / "base/version.h").write_text('#define INSI_VERSION "1.0.0"\n')
+    (tmp_path / "CHANGELOG.md").write_text("## 1.0.0 (unreleased)\n\n## 0.10.0\n")
+    in_shell(tmp_path, "git init -q -b main; git config user.name test")
+    in_shell(tmp_path, f"git config user.email test@example.org; {COMMIT}")
+    return tmp_path
+
+
+def test_apt_orders_the_builds_as_they_were_made(sources):
+    steps = [
+        (":", rf"1\.0\.0~{BUILD}"),
+        (COMMIT, rf"1\.0\.0~{BUILD}"),
+        (RELEASE, rf"1\.0\.0~{BUILD}\.modified"),
+        (COMMIT, r"1\.0\.0"),
+        ("echo >>base/version.h", rf"1\.0\.0\+{BUILD}\.modified"),
+        (COMMIT, rf"1\.0\.0\+{BUILD}"),
+        (f"sed -i s/15/16/ CHANGELOG.md; {COMMIT}", rf"1\.0\.0\+{BUILD}"),
+        (f"sed -i s/1.0.0/1.0.1/ base/version.h; {COMMIT}", rf"1\.0\.1~{BUILD}"),
+    ]
+    versions = ["0.10.0+git20270101.122947.b2c0ee41"]  # as that release named its package
+    for script, expected in steps:
+        versions.append(version_after(sources, script))
+        assert re.fullmatch(expected, versions[-1]), script
+    for older, newer in pairwise(versions):
+        in_shell(sources, f"dpkg --compare-versions {older} lt {newer}")
+
+
+def test_only_a_new_file_that_the_build_can_use_modifies_the_release(sources):
+    in_shell(sources, f"{RELEASE}; {COMMIT}")
+    assert version_after(sources, "mkdir 'my files'; touch sale.py 'my files/a'") == "1.0.0"
+    assert version_after(sources, "touch base/new.c").endswith(".modified")
+
+
+def test_a_merge_or_a_shallow_clone_does_not_pass_as_the_release(sources):
+    in_shell(sources, f"git checkout -qb release; {RELEASE}; {COMMIT}")
+    in_shell(sources, f"git checkout -q main; {COMMIT}")
+    assert version_after(sources, "git merge -q --no-edit release").startswith("1.0.0+git")
+    clone = 'git clone -q --depth 1 "file://$PWD" clone; cd clone'
+    assert version_after(sources, clone).startswith("1.0.0+git")
+
+
+def test_an_archive_goes_by_its_changelog_even_inside_a_repository(sources):
+    unpack = "git archive --prefix=archive/ HEAD | tar -x; cd archive"
+    assert re.fullmatch(r"1\.0\.0~git20270115\.\d{6}", version_after(sources, unpack))
+    assert version_after(sources, f"rm -r archive; {RELEASE}; {COMMIT}; {unpack}") == "1.0.0"

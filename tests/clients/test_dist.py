@@ -1,0 +1,83 @@
+"""make dist: its libraries run the programs of the READMEs, against its package and its tarball."""
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from harness import binaries
+from harness.machine import make
+from harness.shell import scripts
+from system.install.test_package import SERVES, machine  # noqa: F401 - a fixture
+
+VERSION = re.search(r'INSI_VERSION "(.*)"', Path(binaries.SOURCE, "base/version.h").read_text())[1]
+SERVERS = {
+    "package": "dpkg -i dist/insi_*.deb",
+    "tarball": """tar -xzf dist/insi-*-linux-*.tar.gz -C /opt && ln -s /opt/insi-* /opt/insi &&
+        ln -s /opt/insi/bin/* /usr/local/bin && /opt/insi/libexec/insi/setup &&
+        /opt/insi/share/insi/insi.init start""",
+}
+# Each program gets an API key, and so data, of its own.
+CONNECT = """export INSI_ENDPOINT=http://127.0.0.1:8443 PYTHONUNBUFFERED=1
+    export INSI_API_KEY=$(insic --root api add {} | sed -n 's/^API Key: *//p'); cd /project;"""
+SALE = """venv/bin/python sale.py >billed &
+    until [ -s billed ]; do kill -0 $! || exit; sleep 0.05; done; kill $!; wait $! && cat billed"""
+
+pytestmark = pytest.mark.timeout(900)
+
+
+def run(script, folder):
+    done = subprocess.run(
+        ["sh", "-ec", script], cwd=folder, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+@pytest.fixture(scope="module")
+def dist(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("dist")
+    make("dist", f"DIST={folder}")
+    return folder
+
+
+@pytest.fixture(scope="module")
+def project(dist, tmp_path_factory):
+    """The three programs, with the libraries installed as the manual says."""
+    folder = tmp_path_factory.mktemp("project")
+    shutil.copytree(dist, folder, dirs_exist_ok=True)
+    (folder / "sale.py").write_text(*scripts("../README.md", "python"))
+    (folder / "first.mjs").write_text(scripts("../clients/js/README.md", "ts")[0])
+    (folder / "main.go").write_text(scripts("../clients/go/README.md", "go")[0])
+    (folder / "package.json").write_text("{}")
+    manual = Path(binaries.SOURCE, "docs/operations/install.md").read_text()
+    pip, npm, tar = re.findall(r"(?m)^\| (?:Python|TypeScript|Go) \| `(.*?)`", manual)
+
+    run(f"/usr/bin/python3 -m venv venv; . venv/bin/activate; {pip}", folder)
+    assert "script" not in run(f"{npm} --no-audit", folder)
+    replace = scripts("../clients/go/README.md")[0]
+    replace = replace.replace("/path/to/insi/clients/go", f"./insi-go-{VERSION}")
+    run(f"{tar}; go mod init example/hello; {replace}go build -buildvcs=false", folder)
+    return folder
+
+
+def test_each_file_has_its_version_and_a_checksum(dist):
+    version = run("packaging/deb/version.sh", binaries.SOURCE).strip()
+    assert run("dpkg-deb --field insi_*.deb Version", dist).strip() == version
+    checked = run("sha256sum --check SHA256SUMS", dist).replace(": OK", "").split()
+    assert len(checked) == 5 and all(VERSION in name for name in checked)
+    assert {*checked, "SHA256SUMS"} == {path.name for path in dist.iterdir()}
+
+
+@pytest.mark.parametrize("server", SERVERS)
+def test_the_programs_of_the_readmes_run(machine, dist, project, server):  # noqa: F811
+    shutil.copytree(dist, f"{machine.root}/dist")
+    shutil.copytree(project, f"{machine.root}/project", symlinks=True)
+    machine.run(f"{SERVERS[server]} && {SERVES}")
+
+    assert machine.run(CONNECT.format("python") + SALE) == "billing {'id': 9, 'total': 20}\n"
+    printed = machine.run(f"{CONNECT.format('js')} {shutil.which('node')} first.mjs")
+    assert printed == "hello\n99n\ninvoice for 2 apples\n"
+    assert machine.run(f"{CONNECT.format('go')} ./hello") == "hello\n"
