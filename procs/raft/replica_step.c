@@ -1,4 +1,27 @@
-/* replica_step.c - steps the core, and carries out the duties of each update (core/raft.h). */
+/* replica_step.c - steps the core, and carries out the duties of each update (core/raft.h).
+ *
+ * These duties of the replica are easy to get wrong:
+ *
+ *   - first_start is true only for a node that has never run.
+ *   - self is random and chosen once. It is never used again after the node was removed or has lost
+ *     its disk. seed is new at every start.
+ *   - The replica drops an APPEND if its last entry has another term by the time of sending,
+ *     because the log was overridden.
+ *   - An install is queued after all earlier writes. The replica installs the snapshot, swaps the
+ *     state, and then reports SNAPSHOT_INSTALLED.
+ *   - SNAPSHOT_SENT must follow for every peer that snapshot_peers named, even if the stream failed
+ *     or the link broke.
+ *   - The replica decides how far the log is compacted (SNAPSHOT_MADE.floor_index). A leader should
+ *     keep the entries that an active peer lacks, also while it sends a snapshot. Otherwise, with
+ *     frequent snapshots, a follower never catches up. raft_peers says how far each peer is.
+ *   - E_INVALID means that the core dropped the message. Time has still passed, so the replica must
+ *     carry out the update.
+ *   - If an update reports damage, or raft_load_applied fails, the node must not use its id again
+ *     (rejoin/rejoin.h).
+ *   - A removed node that was away does not learn of its removal from the core. After two election
+ *     timeouts nobody sends to it any more, and its pre-votes are refused. Its replica learns of it
+ *     from the members that it asks to let it join.
+ */
 #include "procs/raft/replica_state.h"
 
 #include <stdio.h>

@@ -1,5 +1,10 @@
 """Today's public interfaces offer all that those of the last release did. Each comparison takes
-an old and a new tree, and returns the breaking changes."""
+an old and a new tree, and returns the breaking changes.
+
+griffe compares Python, apidiff Go, typescript.mjs TypeScript, and oasdiff HTTP. For generated
+clients, operation ids, schema names and the order of parameters must stay too. Settings, flags,
+metrics, log events and error types are compared by their names in the reference.
+"""
 
 import json
 import os

@@ -1,4 +1,9 @@
-"""The chart in a real API server, in a namespace with the Pod Security level restricted."""
+"""The chart in a real API server, in a namespace with the Pod Security level restricted.
+
+Helm installs it, upgrades it, rolls it back and installs it again. The controller manager must
+create the pods, the Secret must stay, and the admission policy must refuse what it should. The pods
+never run.
+"""
 
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,4 +1,10 @@
-"""The pods that the chart renders, under runc, while clients write."""
+"""The pods that the chart renders, under runc, while clients write.
+
+Pods and jobs get the arguments, files, mounts, user, hooks and probes that the chart renders, and
+find each other through /etc/hosts. The tests play Helm and the StatefulSet controller. No write may
+be lost by the first start, a rolling restart, new addresses, a lost volume, all pods off and on,
+scaling between 1, 3 and 5 nodes, backup and restore, or TLS.
+"""
 
 import contextlib
 from pathlib import Path

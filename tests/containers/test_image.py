@@ -1,4 +1,8 @@
-"""The image, run with a volume and nothing else."""
+"""The image, run with a volume and nothing else.
+
+Buildah builds it. runc runs it without capabilities, with a read-only root, and in network
+namespaces with a name server.
+"""
 
 import os
 import re

@@ -25,9 +25,8 @@ def read(path):
 
 
 def documents():
-    return ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "tests/README.md"] + sorted(
-        glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True)
-    )
+    pages = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "tests/README.md", "tests/sim/README.md"]
+    return pages + sorted(glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True))
 
 
 def without_code(text):

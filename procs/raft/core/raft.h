@@ -5,8 +5,8 @@
  * An event goes in, an update comes out. The core has no I/O, no clock, no threads and no payloads.
  * It knows entries by index, term and size. Their bytes stay with the replica (procs/raft), which
  * feeds events and carries out updates. Every event brings the time, and the seed provides the
- * randomness. The core includes nothing but base/. docs/internals/raft.md says which file has which
- * rule. "Thesis" is Ongaro 2014.
+ * randomness. The core includes nothing but base/. state.h lists the files, whose heads have the
+ * rules. "Thesis" is Ongaro 2014.
  *
  * THE REPLICA'S DUTIES, in this order, before the next step:
  *

@@ -1,4 +1,7 @@
-"""An application on three nodes, with the settings that the guide gives for it."""
+"""An application on three nodes, with the settings that the guide gives for it.
+
+Its system checks stay on, and its telemetry is off.
+"""
 
 import os
 import re

@@ -1,5 +1,9 @@
 """Schemathesis makes valid and invalid requests from /openapi.json, and checks each answer of a
 real node against that document. `make test-openapi` runs this file with the packages that it needs.
+
+Each valid request is also sent with the names of things that exist, and every call must succeed at
+least once, unless that needs a second node. Joins are never generated, because the node would
+connect to their addresses. The requests are always the same, unless SEED=n chooses others.
 """
 
 import copy

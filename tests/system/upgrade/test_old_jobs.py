@@ -1,4 +1,8 @@
-"""Queues of release 0.3.0, whose items have no `job`, continue, and can then be steered."""
+"""Queues of release 0.3.0, whose items have no `job`, continue, and can then be steered.
+
+They must get their `job`, and count for their quota as before until they are acked, removed or
+purged.
+"""
 
 import itertools
 from contextlib import closing
