@@ -2,8 +2,8 @@
 
 import asyncio
 import contextvars
-import json
 import os
+import random
 import signal
 import time
 import tracemalloc
@@ -12,6 +12,8 @@ from unittest import mock
 import pytest
 
 import insi
+from insi._net.asyncio import AsyncioRuntime
+from insi._net.runtime import parse_json
 
 
 def with_client(test):
@@ -326,9 +328,9 @@ async def test_concurrent_reads_are_batched_unless_their_values_are_large(db):
     for size, is_batched in (50_000, False), (64, True):
         await db.cache.set("k", bytes(size), 60)
         for _ in range(2):
-            with mock.patch("json.loads", wraps=json.loads) as loads:
+            with mock.patch("insi._net.session.parse_json", wraps=parse_json) as parse:
                 await asyncio.gather(*(db.cache.get("k") for _ in range(20)))
-        assert loads.called == is_batched
+        assert parse.called == is_batched
 
 
 @with_client
@@ -389,3 +391,60 @@ def test_only_the_mock_of_an_async_job_is_awaitable(method):
     assert not asyncio.iscoroutine(
         getattr(mock.create_autospec(insi.Job, instance=True), method)(1)
     )
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_a_mailbox_loses_no_item_to_cancellations_and_timeouts(seed):
+    """The places of calls are such items, too."""
+    draw, numbers, taken = random.Random(seed), [], []
+    mailbox = AsyncioRuntime(None, [], None, {}).mailbox()
+
+    async def take():
+        if (number := await mailbox.get(draw.choice([None, 0, 600]))) is not None:
+            taken.append(number)
+
+    async def main():
+        tasks = [asyncio.create_task(take())]
+        for number in range(500):
+            match draw.randrange(4):
+                case 0:
+                    numbers.append(number)
+                    mailbox.put(number)
+                case 1:
+                    tasks.append(asyncio.create_task(take()))
+                case 2:
+                    draw.choice(tasks[-3:]).cancel()
+                case 3:
+                    await asyncio.sleep(0)
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+        assert all(task.cancelled() or not task.exception() for task in tasks)
+        assert not mailbox._getters
+        while not mailbox.empty():
+            await take()
+
+    asyncio.run(main())
+    assert sorted(taken) == numbers
+
+
+@with_client
+async def test_the_item_of_a_cancelled_wait_stays_first(db):
+    mailbox = db._session.runtime.mailbox()
+    waiter = asyncio.create_task(mailbox.get())
+    await asyncio.sleep(0)
+    mailbox.put(1)
+    mailbox.put(2)
+    waiter.cancel()
+    await asyncio.wait([waiter])
+    assert [await mailbox.get(0) for _ in range(3)] == [1, 2, None]
+
+
+@with_client
+async def test_a_flag_ends_all_waits_and_stays_set(db):
+    flag = db._session.runtime.flag()
+    waits = asyncio.gather(flag.wait(), flag.wait(600), flag.wait())
+    assert not await flag.wait(0)
+    flag.set()
+    assert await waits == [True] * 3
+    assert await flag.wait(0) and flag.is_set()

@@ -8,11 +8,14 @@ import json
 import select
 import socket
 from unittest import mock
+from urllib.parse import quote
 
 import pytest
 
 import insi
 from insi._net.http import Pool
+from insi._net.request import read_request
+from insi._net.runtime import Exchange, parse_json
 
 OK = b"HTTP/1.1 200 OK\r\n"
 WHOLE = OK + b'Content-Length: 7\r\n\r\n{"n":1}'
@@ -173,7 +176,18 @@ def test_a_dropped_stream_closes_its_connection(server):
 def test_a_line_break_is_refused(server, text):
     for path, headers in [("/" + text, {}), ("/", {"A": text}), ("/", {text: "a"})]:
         with pytest.raises(ValueError, match="line break"):
-            Pool(server.url, None).request("GET", path, headers, None, 30)
+            Pool(server.url, None, {}).request("GET", path, headers, None, 30, Exchange())
+
+
+def test_a_query_is_quoted_as_urllib_does_it():
+    key = "".join(map(chr, range(300))) + "\U0001f600"
+    assert read_request("/get", {"key": key}).path == f"/get?key={quote(key)}"
+
+
+def test_only_a_whole_body_of_json_is_parsed():
+    assert parse_json(b' \r\n\t{"n": 1}\n') == {"n": 1}
+    for body in (b"", b"{", b"{}x", b"{} {}", b"\x0c{}", b"\xef\xbb\xbf{}", b'"\xff"'):
+        assert parse_json(body) is None
 
 
 def test_base64_bypasses_the_json_encoder(db):
@@ -196,7 +210,7 @@ def test_a_read_bypasses_json_and_returns_the_same_entry(db, value):
         keys.get("k")  # the first large value comes as JSON
     db.set("k", value)
     db.cache.set("k", value, 60)
-    with mock.patch("json.loads", side_effect=AssertionError):
+    with mock.patch("json.JSONDecoder.raw_decode", side_effect=AssertionError):
         entry, cached = db.get("k"), db.cache.get("k")
     assert [entry] == db.get_many(["k"])
     assert cached == insi.Entry("k", value, None, pytest.approx(45, abs=15), "cache")

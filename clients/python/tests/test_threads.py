@@ -529,7 +529,7 @@ def test_one_string_is_not_taken_for_a_list_of_its_characters(db):
 
 @pytest.mark.parametrize("has_rival", [False, True])
 def test_a_flag_that_is_set_as_its_first_wait_begins_ends_that_wait(monkeypatch, has_rival):
-    flag = ThreadRuntime([], None).flag()
+    flag = ThreadRuntime([], None, {}).flag()
 
     def overtaken_event():
         monkeypatch.undo()

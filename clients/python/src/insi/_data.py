@@ -5,8 +5,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from typing import Any, Unpack
 
 from . import errors
-from ._net.pipeline import MAX_ITEM_BYTES
-from ._net.request import read_request, write_request
+from ._net.request import MAX_ITEM_BYTES, read_request, write_request
 from ._net.session import Session, backoff
 from ._tx import (
     CacheConditions,

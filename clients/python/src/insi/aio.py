@@ -55,5 +55,5 @@ def connect(
 ) -> Client:
     """Makes a client, as `insi.connect` does. It belongs to the event loop that first uses it."""
     endpoints, token = hide(endpoints), hide(token)
-    runtime = functools.partial(AsyncioRuntime, tracer=tracing)
+    runtime = functools.partial(AsyncioRuntime, tracing)
     return Client(Session(runtime, endpoints, token, ca, timeout, follow_leader, tracing))

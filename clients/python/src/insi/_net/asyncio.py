@@ -6,15 +6,15 @@ import contextvars
 import io
 import ssl
 import weakref
-from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections import Counter, deque
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, Generic
 
 import aiohttp
 from yarl import URL
 
 from .._callbacks import EXITS
-from .runtime import CONNECT_TIMEOUT, Coro, Exchange, NetworkError, T
+from .runtime import CONNECT_TIMEOUT, Coro, Exchange, Headers, NetworkError, T
 from .tracer import ROUTINE_PATHS, UNTRACED, Tracer
 
 _FAILURES = (aiohttp.ClientError, OSError)
@@ -109,7 +109,7 @@ class _Wait:
 class _Response:
     def __init__(self, response: aiohttp.ClientResponse, exchange: Exchange) -> None:
         self.status = response.status
-        self.headers: Mapping[str, str] = response.headers
+        self.headers: Headers = response.headers
         self._response, self._exchange = response, exchange
 
     async def read(self, timeout: float) -> bytes:
@@ -142,42 +142,57 @@ class _Response:
         self._response.close()
 
 
-async def _within(timeout: float | None, awaitable: Awaitable[T]) -> T | None:
-    if timeout is None:  # asyncio.timeout(None) would cost more than the wait
-        return await awaitable
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(timeout):
-            return await awaitable
-    return None
-
-
-class _Flag:
-    def __init__(self) -> None:
-        self._event = asyncio.Event()
-
-    def set(self) -> None:
-        self._event.set()
-
-    def is_set(self) -> bool:
-        return self._event.is_set()
-
-    async def wait(self, timeout: float | None = None) -> bool:
-        await _within(timeout, self._event.wait())
-        return self._event.is_set()
-
-
 class _Mailbox(Generic[T]):
+    """Each batched call waits in one, so it avoids the costly asyncio.Queue and asyncio.timeout."""
+
     def __init__(self) -> None:
-        self._queue: asyncio.Queue[T] = asyncio.Queue()
+        self._items: deque[T] = deque()
+        self._getters: deque[asyncio.Future[T | None]] = deque()
 
     def put(self, item: T) -> None:
-        self._queue.put_nowait(item)
+        while self._getters:
+            if not (getter := self._getters.popleft()).done():
+                return getter.set_result(item)
+        self._items.append(item)
 
     def empty(self) -> bool:
-        return self._queue.empty()
+        return not self._items
 
     async def get(self, timeout: float | None = None) -> T | None:
-        return await _within(timeout, self._queue.get())
+        if self._items:
+            return self._items.popleft()
+        loop = asyncio.get_running_loop()
+        self._getters.append(getter := loop.create_future())
+        timer = None if timeout is None else loop.call_later(timeout, self._dismiss, getter)
+        try:
+            return await getter  # type: ignore[no-any-return]
+        except asyncio.CancelledError:
+            self._dismiss(getter)
+            if not getter.cancelled() and (item := getter.result()) is not None:
+                self.put(item)  # it has come just before the cancellation
+                self._items.rotate()  # and is older than any other
+            raise
+        finally:
+            if timer:
+                timer.cancel()
+
+    def _dismiss(self, getter: asyncio.Future[T | None]) -> None:
+        if getter in self._getters:
+            self._getters.remove(getter)
+        if not getter.done():
+            getter.set_result(None)
+
+
+class _Flag(_Mailbox[bool]):
+    def set(self) -> None:
+        while not self._items:  # one for each waiter, and one that stays
+            self.put(True)
+
+    def is_set(self) -> bool:
+        return bool(self._items)
+
+    async def wait(self, timeout: float | None = None) -> bool:
+        return self.is_set() or await self.get(timeout) or self.is_set()
 
 
 class _Task:
@@ -195,9 +210,13 @@ class AsyncioRuntime:
     can_cancel = True
 
     def __init__(
-        self, endpoints: list[str], tls: ssl.SSLContext | None, tracer: Tracer | None = None
+        self,
+        tracer: Tracer | None,
+        endpoints: list[str],
+        tls: ssl.SSLContext | None,
+        headers: Headers,
     ) -> None:
-        self._tls, self._tracer = tls, tracer
+        self._tls, self._headers, self._tracer = tls, headers, tracer
         self._loop: asyncio.AbstractEventLoop | None = None
         self._http: aiohttp.ClientSession | None = None
         self._tasks: set[asyncio.Task[None]] = set()  # the loop holds tasks only weakly
@@ -214,7 +233,7 @@ class AsyncioRuntime:
         endpoint: str,
         method: str,
         path: str,
-        headers: Mapping[str, str],
+        headers: Headers,
         body: bytes | AsyncIterator[bytes] | None,
         timeout: float,
         exchange: Exchange,
@@ -222,6 +241,7 @@ class AsyncioRuntime:
         loop = self._own_loop()
         self._http = self._http or aiohttp.ClientSession(
             connector=_Connector(self._tls),
+            headers=self._headers,
             timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT),
             cookie_jar=aiohttp.DummyCookieJar(),
         )
@@ -264,9 +284,6 @@ class AsyncioRuntime:
 
     def flag(self) -> _Flag:
         return _Flag()
-
-    def semaphore(self, count: int) -> asyncio.Semaphore:
-        return asyncio.Semaphore(count)
 
     def mailbox(self) -> _Mailbox[Any]:
         return _Mailbox()

@@ -4,6 +4,7 @@ import collections
 import contextlib
 import functools
 import ipaddress
+import itertools
 import os
 import re
 import select
@@ -13,13 +14,13 @@ import threading
 import weakref
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any
+from typing import Any, TypeAlias
 from urllib.parse import quote, urlsplit
 
 import httptools
 
 from .fork import park_inherited_task, private_sockets
-from .runtime import CHUNK_BYTES, CONNECT_TIMEOUT, Exchange, NetworkError, T
+from .runtime import CHUNK_BYTES, CONNECT_TIMEOUT, Exchange, Headers, NetworkError, T
 from .url import Secret
 
 _IDLE_CONNECTIONS = 100
@@ -27,6 +28,7 @@ _MAX_HEAD_BYTES = 64 * 1024
 _SEND_BUFFER_BYTES = 8 * 1024  # any socket takes this much without a wait
 _HEAD = re.compile(rb"(.*?)\r?\n\r?\n(.*)", re.DOTALL)
 _FIELD_NAME = re.compile(rb"[\w-]+:")
+_Body: TypeAlias = bytes | Iterator[bytes] | None
 
 
 class _SecretBytes(bytes):
@@ -220,7 +222,7 @@ class Response:
         self, connection: _Connection, idle: collections.deque[_Connection], exchange: Exchange
     ) -> None:
         self.status = connection.parser.status
-        self.headers: Mapping[str, str] = _Headers(connection.parser.fields)
+        self.headers: Headers = _Headers(connection.parser.fields)
         self._encoding = connection.parser.fields.get(b"content-encoding")
         self._connection: _Connection | None = connection
         self._idle, self._exchange = idle, exchange
@@ -276,7 +278,7 @@ class Response:
 class Pool:
     """The connections to one endpoint. Any thread may use it."""
 
-    def __init__(self, endpoint: str, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, endpoint: str, tls: ssl.SSLContext | None, headers: Headers) -> None:
         url = urlsplit(endpoint)
         self._tls, default_port = (tls, 443) if url.scheme == "https" else (None, 80)
         self._hostname, self._port = url.hostname or "", url.port or default_port
@@ -284,7 +286,9 @@ class Pool:
             self._hostname if self._hostname.isascii() else self._hostname.encode("idna").decode()
         )
         host = f"[{host}]" if ":" in host else host.rstrip(".")
-        self._host = host if self._port == default_port else f"{host}:{self._port}"
+        host = host if self._port == default_port else f"{host}:{self._port}"
+        own = {"Host": host, "User-Agent": "insi-python"}  # some firewalls insist on a User-Agent
+        self._fields = _SecretBytes(_format({**own, **headers}), "latin-1")
         self._base = quote(url.path, safe="/%!$&'()*+,;=:@")
         self._idle = collections.deque[_Connection](maxlen=_IDLE_CONNECTIONS)
         self._all = weakref.WeakSet[_Connection]()
@@ -295,31 +299,37 @@ class Pool:
         self,
         method: str,
         path: str,
-        headers: Mapping[str, str],
-        body: bytes | Iterator[bytes] | None,
+        headers: Headers,
+        body: _Body,
         timeout: float,
-        exchange: Exchange | None = None,
+        exchange: Exchange,
     ) -> Response:
         """Sends a request once, and waits for the head of its response. `path` must be quoted."""
-        start = (
-            f"{method} {self._base}{path} HTTP/1.1",
-            f"Host: {self._host}",
-            "User-Agent: insi-python",  # some firewalls refuse a request without one
-        )
-        head = _SecretBytes("\r\n".join([*start, *map(": ".join, headers.items())]), "latin-1")
-        if not head.count(b"\r") == head.count(b"\n") == len(start) + len(headers) - 1:
-            raise ValueError("a path or header must not contain a line break")
-        exchange = exchange or Exchange()
+        pieces = self._frame(f"{method} {self._base}{path} HTTP/1.1\r\n", headers, body)
         connection = self._take_idle() or self._connect(min(timeout, CONNECT_TIMEOUT), exchange)
         try:
             exchange.interrupt = connection.interrupt
             exchange.check()
-            connection.send(_frame(head, body, "Content-Length" in headers), timeout, exchange)
+            connection.send(pieces, timeout, exchange)
             connection.receive(_MAX_HEAD_BYTES, timeout, exchange)
         except BaseException as error:
             _abandon(connection, error)
             raise
         return Response(connection, self._idle, exchange)
+
+    def _frame(self, line: str, headers: Headers, body: _Body) -> Iterable[bytes]:
+        """The buffers of a request. A body of bytes joins the head, which saves a packet."""
+        fields = _format(headers) if headers else ""
+        if not (text := line + fields).count("\r") == text.count("\n") == 1 + len(headers):
+            raise ValueError("a path or header must not contain a line break")
+        if isinstance(body, bytes):
+            fields += f"Content-Length: {len(body)}\r\n"
+        elif body and "Content-Length" not in headers:
+            fields, body = fields + "Transfer-Encoding: chunked\r\n", _chunked(body)
+        start, end = line.encode("latin-1"), f"{fields}\r\n".encode("latin-1")
+        if body is None or isinstance(body, bytes):
+            return [_SecretBytes(start + self._fields + end + (body or b""))]
+        return itertools.chain([_SecretBytes(start + self._fields + end)], body)
 
     def _take_idle(self) -> _Connection | None:
         try:
@@ -425,19 +435,15 @@ def _check_hostname(sock: ssl.SSLSocket) -> None:
         raise ssl.SSLCertVerificationError(ssl.SSL_ERROR_SSL, message)
 
 
-def _frame(head: bytes, body: bytes | Iterator[bytes] | None, has_length: bool) -> Iterator[bytes]:
-    """The buffers of a request. A body of bytes joins the head, which saves a packet."""
-    if isinstance(body, bytes):
-        yield _SecretBytes(b"%b\r\nContent-Length: %d\r\n\r\n%b" % (head, len(body), body))
-    elif body is None or has_length:
-        yield _SecretBytes(head + b"\r\n\r\n")
-        yield from body or ()
-    else:
-        yield _SecretBytes(head + b"\r\nTransfer-Encoding: chunked\r\n\r\n")
-        for chunk in body:
-            if size := memoryview(chunk).nbytes:  # an empty one would end the body
-                yield b"%x\r\n%b\r\n" % (size, chunk)
-        yield b"0\r\n\r\n"
+def _format(headers: Headers) -> str:
+    return "\r\n".join([*map(": ".join, headers.items()), ""])
+
+
+def _chunked(body: Iterator[bytes]) -> Iterator[bytes]:
+    for chunk in body:
+        if size := memoryview(chunk).nbytes:  # an empty one would end the body
+            yield b"%x\r\n%b\r\n" % (size, chunk)
+    yield b"0\r\n\r\n"
 
 
 def _abandon(connection: _Connection, error: BaseException) -> None:

@@ -4,14 +4,13 @@ Only single attempts meet here. So each call keeps its own key, slot, retries an
 """
 
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from .._values import Json
-from .runtime import Coro, Flag, Mailbox, NetworkError, Response, Runtime, now
-
-MAX_ITEM_BYTES = 8 * 1024  # a larger call would delay its neighbours
+from .request import Answer, Request, write_request
+from .runtime import Coro, Flag, Mailbox, NetworkError, Runtime, now
 
 _BATCH_FROM = 2  # requests of a batcher in flight, from which further calls are batched
 _MAX_IN_FLIGHT = 8  # from this many, a batch also waits for a response
@@ -19,21 +18,8 @@ _MAX_GAP = 0.0005  # a batch is complete when no call has joined it for this lon
 _MAX_WAIT = 0.02  # the longest wait of a batch, because the requests in flight may hang
 _MISSING_FOR = 60.0  # a node that lacks the path is asked again after this time
 
-
-@dataclass(slots=True)
-class Answer:
-    """What a node has answered to one call."""
-
-    status: int
-    headers: Mapping[str, str]
-    json: Any
-    """None if the body is not JSON, or belongs to a stream."""
-    response: Response
-    """The response that has carried it."""
-
-
-Post: TypeAlias = Callable[[bytes, float], Coro[Answer]]
-"""Sends a body to /pipeline, with a timeout."""
+Send: TypeAlias = Callable[[str, Request, bool, float], Coro[Answer]]
+"""Makes one attempt. It takes the endpoint, the request, whether that may move, and a timeout."""
 
 
 @dataclass(slots=True, eq=False)
@@ -50,44 +36,37 @@ class Batcher:
     Nothing bounds it here: the session lets only a limited number of calls begin.
     """
 
-    def __init__(self, runtime: Runtime, closed: Flag) -> None:
-        self._runtime = runtime
-        self._closed = closed
-        self._lock = threading.Lock()  # never held across an await
+    def __init__(self, runtime: Runtime, closed: Flag, endpoint: str, writes: bool) -> None:
+        self._runtime, self._closed = runtime, closed
+        self._endpoint, self._writes = endpoint, writes
+        self._lock = threading.Lock()  # for `_waiting`; never held across an await
         self._in_flight: set[object] = set()  # the requests that calls wait for
         self._waiting: list[_Call] = []
         self._missing_until = 0.0
 
-    async def send(
-        self,
-        alone: Callable[[float], Coro[Answer]],
-        item: Callable[[], bytes],
-        post: Post,
-        timeout: float,
-    ) -> Answer:
-        """Makes one attempt of a call: through `alone`, or as `item` of a pipeline."""
+    async def send(self, request: Request, post: Send, timeout: float) -> Answer:
+        """Makes one attempt of a call through `post`: alone, or as an item of a pipeline."""
         turn, call = object(), None
         with self._lock:
-            if not self._waiting and self._has_room():
+            if not self._waiting and (len(self._in_flight) < _BATCH_FROM or self._is_missing()):
                 self._in_flight.add(turn)
             else:
-                call = _Call(item(), now() + timeout, self._runtime.mailbox())
+                call = _Call(request.as_item(), now() + timeout, self._runtime.mailbox())
                 is_first = not self._waiting
                 self._waiting.append(call)
         if call:
             if answer := await self._wait(call, is_first, post):
                 return answer
             timeout = max(call.deadline - now(), 0.001)
-            with self._lock:
-                self._in_flight.add(turn)
+            self._in_flight.add(turn)
         try:
-            return await alone(timeout)
+            return await post(self._endpoint, request, True, timeout)
         finally:
             if calls := self._take_waiting(turn):
                 self._flush(calls, post)
 
-    def _has_room(self) -> bool:
-        return len(self._in_flight) < _BATCH_FROM or now() < self._missing_until
+    def _is_missing(self) -> bool:
+        return now() < self._missing_until
 
     def _take_waiting(self, ended: object = None) -> list[_Call]:
         with self._lock:
@@ -95,7 +74,7 @@ class Batcher:
             calls, self._waiting = self._waiting, []
         return calls
 
-    async def _wait(self, call: _Call, is_first: bool, post: Post) -> Answer | None:
+    async def _wait(self, call: _Call, is_first: bool, post: Send) -> Answer | None:
         """None if the call has to be sent alone. The first in line watches the time for all."""
         outcome = None
         try:
@@ -116,7 +95,7 @@ class Batcher:
             raise NetworkError(ConnectionAbortedError("the client is closed"), sent=False)
         return None
 
-    async def _gather(self, first: _Call, post: Post) -> Answer | NetworkError | bool | None:
+    async def _gather(self, first: _Call, post: Send) -> Answer | NetworkError | bool | None:
         """Sends the batch when it stops growing, unless the end of a request does so earlier."""
         stalled = now() + min(_MAX_WAIT, (first.deadline - now()) / 2)
         while True:
@@ -126,8 +105,7 @@ class Batcher:
             if outcome is not None or first not in self._waiting:
                 return outcome
             if is_full:
-                with self._lock:
-                    self._in_flight.clear()  # later calls need not wait for them either
+                self._in_flight.clear()  # later calls need not wait for them either
             if is_full or len(self._waiting) <= count or now() >= stalled:
                 self._flush(self._take_waiting(), post)
                 return None
@@ -138,12 +116,10 @@ class Batcher:
                 self._waiting.remove(call)
         return is_waiting
 
-    def _flush(self, calls: list[_Call], post: Post) -> None:
+    def _flush(self, calls: list[_Call], post: Send) -> None:
         """A task carries the calls, so that no caller's timeout or cancellation hits the others."""
         if self._may_carry(calls):
-            turn = object()
-            with self._lock:
-                self._in_flight.add(turn)
+            self._in_flight.add(turn := object())
             carrier = self._carry(calls, turn, post)
             try:
                 self._runtime.spawn(carrier)
@@ -155,17 +131,20 @@ class Batcher:
             call.outcome.put(True)
 
     def _may_carry(self, calls: list[_Call]) -> bool:
-        return len(calls) > 1 and now() >= self._missing_until and not self._closed.is_set()
+        return len(calls) > 1 and not self._is_missing() and not self._closed.is_set()
 
-    async def _carry(self, calls: list[_Call], turn: object, post: Post) -> None:
+    async def _carry(self, calls: list[_Call], turn: object, post: Send) -> None:
         while self._may_carry(calls):
-            with self._lock:
-                self._in_flight.add(turn)
+            self._in_flight.add(turn)
             body = b'{"do":[%b]}' % b",".join(call.item for call in calls)
+            pipeline = write_request("/pipeline", body, idempotent=False)
+            if not self._writes:
+                del pipeline.headers["Prefer"]  # a read is not strict alone, either
             outcomes: list[Any]
             try:
                 timeout = max(max(call.deadline for call in calls) - now(), 0.001)
-                outcomes = self._split(await post(body, timeout), len(calls))
+                answer = await post(self._endpoint, pipeline, True, timeout)
+                outcomes = self._split(answer, len(calls))
             except Exception as error:  # noqa: BLE001 (each caller raises it)
                 outcomes = [_own_failure(error) for _ in calls]
             carried, calls = calls, self._take_waiting(turn)

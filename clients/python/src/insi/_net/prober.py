@@ -7,13 +7,12 @@ import contextlib
 import math
 import os
 import threading
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Self
 
-from .request import UNAVAILABLE
+from .request import UNAVAILABLE, OnMove
 from .router import Router
-from .runtime import Exchange, Mailbox, NetworkError, Runtime, now, read_json
+from .runtime import Exchange, Mailbox, NetworkError, Runtime, now, parse_json
 
 _SILENCE = 1.0  # before a probe, and between two rounds
 _HEAD_START = 0.5  # of each probe over the next one; a node that is alive answers by then
@@ -52,12 +51,9 @@ class _Node:
 
 
 class _Observed(Exchange):
-    on_move: Callable[[str], None] | None = None
-    """See `Request.on_move`."""
-
-    def __init__(self, prober: "Prober", node: _Node, may_move: bool) -> None:
+    def __init__(self, prober: "Prober", node: _Node, may_move: bool, on_move: OnMove) -> None:
         self.began, self.may_move, self.patience = now(), may_move, prober.patience
-        self._prober, self._node = prober, node
+        self._prober, self._node, self.on_move = prober, node, on_move
 
     def on_silence(self) -> None:
         self._prober.wake()
@@ -95,10 +91,10 @@ class Prober:
         self._is_running = False
         self._next_round = 0.0
 
-    def observe(self, endpoint: str, may_move: bool) -> _Observed:
+    def observe(self, endpoint: str, may_move: bool, on_move: OnMove) -> _Observed:
         """Use it with `with` around a request. `may_move` allows breaking that off."""
         node, router = self._nodes[endpoint], self._router
-        exchange = _Observed(self, node, may_move)
+        exchange = _Observed(self, node, may_move, on_move)
         # A batch, for example, has chosen its endpoint just before the client left that.
         is_late = may_move and exchange.began < node.left + _HEAD_START
         if is_late and endpoint not in (router.endpoint, router.home):
@@ -167,7 +163,7 @@ class Prober:
             response = await self._runtime.request(
                 node.endpoint, "GET", "/readyz", {}, None, _PROBE_TIMEOUT, Exchange()
             )
-            match response.status, await read_json(response, _PROBE_TIMEOUT):
+            match response.status, parse_json(await response.read_all(_PROBE_TIMEOUT)):
                 case 200, {"status": "ok"}:
                     node.answered, is_ready = now(), True
                 case status, _ if status not in UNAVAILABLE:

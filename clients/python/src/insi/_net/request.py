@@ -4,15 +4,17 @@ import json
 import os
 from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeAlias
 from urllib.parse import quote
 
 from .. import errors
-from .._values import Base64, Json, Value, present
-from .pipeline import MAX_ITEM_BYTES, Answer
+from .._values import Base64, Json, Value
 from .runtime import Coro, NetworkError, Response
 from .url import BASE_PATH
 
+OnMove: TypeAlias = Callable[[str], None] | None
+
+MAX_ITEM_BYTES = 8 * 1024  # in a pipeline; a larger call would delay its neighbours
 UNAVAILABLE = (502, 503, 504)
 _SUCCESS = (200, 206)
 _ATTEMPTS_AT_PROXIES = 3
@@ -21,6 +23,7 @@ _OPTIONAL = ("/healthz", "/ping", "/readyz")  # a proxy may hide these, and pass
 # The server refuses these in a pipeline.
 _ALONE = ("/admin/", "/alias/", "/blob", "/healthz", "/join", "/lock/acquire", "/queue/pop")
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+_QUOTED = [quote(bytes([byte])) for byte in range(256)]  # a table is faster than `quote`
 
 
 def dumps(body: Any) -> bytes:
@@ -68,7 +71,7 @@ class Request:
     """Gets the error before the call fails, and may let it continue with the same key and slot."""
     plain_body: Callable[[], Coro[bytes]] | None = None
     """Makes the body without a trace's context. It is None once that has replaced `body`."""
-    on_move: Callable[[str], None] | None = None
+    on_move: OnMove = None
     """Gets the silent endpoint that the client has left. The attempt there then stays open."""
 
     @property
@@ -95,9 +98,24 @@ class Request:
 
     def as_item(self) -> bytes:
         """The call in a pipeline. The cluster recognizes a retry by the bytes of its body."""
-        key, slot = self.headers.get("Idempotency-Key"), self.headers.get("Idempotency-Slot")
-        item = dumps(present(call=self.path, idempotency_key=key, slot=slot))
-        return b'%b,"body":%b}' % (item[:-1], self.body) if self.body else item
+        item = f'{{"call":{_ENCODER.encode(self.path)}'
+        if key := self.headers.get("Idempotency-Key"):
+            item += f',"idempotency_key":{_ENCODER.encode(key)}'
+        if slot := self.headers.get("Idempotency-Slot"):
+            item += f',"slot":{_ENCODER.encode(slot)}'
+        return b'%b,"body":%b}' % (item.encode(), self.body) if self.body else item.encode() + b"}"
+
+
+@dataclass(slots=True)
+class Answer:
+    """What a node has answered to one call."""
+
+    status: int
+    headers: Mapping[str, str]
+    json: Any
+    """None if the body is not JSON, or belongs to a stream."""
+    response: Response
+    """The response that has carried it."""
 
 
 class Repeated(list[str]):
@@ -109,7 +127,7 @@ def read_request(path: str, query: Json) -> Request:
     for name, value in query.items():
         for one in value if isinstance(value, Repeated) else (value,):
             if isinstance(one, str):
-                fields.append(f"{name}={quote(one)}")
+                fields.append(f"{name}={one.encode().decode('latin-1').translate(_QUOTED)}")
             elif value is not None:
                 raise TypeError(f"{name} must be str, not {type(one).__name__}")
     return Request("GET", f"{path}?{'&'.join(fields)}" if fields else path)

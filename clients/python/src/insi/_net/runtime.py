@@ -11,14 +11,17 @@ import logging
 import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
-from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol, TypeAlias, TypeVar
+
+from .fork import park_inherited_task
 
 T = TypeVar("T")
 Coro: TypeAlias = Coroutine[Any, Any, T]
+Headers: TypeAlias = Mapping[str, str]
 
 CHUNK_BYTES = 256 * 1024
 CONNECT_TIMEOUT = 3.0
+_DECODER = json.JSONDecoder()
 
 log = logging.getLogger("insi")
 
@@ -74,7 +77,7 @@ class Response(Protocol):
     """A response whose head has arrived. Reads raise NetworkError after `timeout` of silence."""
 
     status: int
-    headers: Mapping[str, str]
+    headers: Headers
 
     async def read(self, timeout: float) -> bytes:
         """The next bytes that arrive; empty at the end."""
@@ -86,12 +89,13 @@ class Response(Protocol):
         """Also ends a read that another task or thread waits for."""
 
 
-async def read_json(response: Response, timeout: float) -> Any:
-    """None if the body is not JSON."""
+def parse_json(body: bytes) -> Any:
+    """None if the body is not JSON. `json.loads` would add two calls and two regex matches."""
     try:
-        return json.loads((await response.read_all(timeout)).decode())
+        value, end = _DECODER.raw_decode(text := body.decode().strip(" \t\r\n"))
     except ValueError:
         return None
+    return value if end == len(text) else None
 
 
 class Flag(Protocol):
@@ -111,6 +115,22 @@ class Mailbox(Protocol[T]):
         """The oldest item, or None after `timeout`."""
 
 
+class Semaphore:
+    """Every call passes one. Those of `threading` and `asyncio` are much slower."""
+
+    def __init__(self, places: Mailbox[bool], count: int) -> None:
+        self._places = places
+        for _ in range(count):
+            places.put(True)
+
+    def __aenter__(self) -> Coro[object]:
+        park_inherited_task()  # before it takes a place of the child
+        return self._places.get()
+
+    async def __aexit__(self, *exception: object) -> None:
+        self._places.put(True)
+
+
 class Task(Protocol):
     def has_ended(self) -> bool: ...
 
@@ -127,19 +147,17 @@ class Runtime(Protocol):
         endpoint: str,
         method: str,
         path: str,
-        headers: Mapping[str, str],
+        headers: Headers,
         body: bytes | AsyncIterator[bytes] | None,
         timeout: float,
         exchange: Exchange,
     ) -> Response:
-        """Sends a request exactly once, without proxies or redirects."""
+        """Sends a request exactly once, without proxies or redirects. It adds its own headers."""
 
     def drop_connections(self, endpoint: str) -> None:
         """Makes later requests use new connections. Those under way continue."""
 
     def flag(self) -> Flag: ...
-
-    def semaphore(self, count: int) -> AbstractAsyncContextManager[Any]: ...
 
     def mailbox(self) -> Mailbox[Any]: ...
 

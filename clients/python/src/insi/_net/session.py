@@ -8,16 +8,17 @@ import os
 import random
 import ssl
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeAlias
 
 from .. import errors
 from .._values import Duration, Json, present, seconds
 from .fork import inherited
-from .pipeline import Answer, Batcher
+from .pipeline import Batcher
 from .prober import Prober
 from .request import (
+    Answer,
     Failures,
     Request,
     find_error,
@@ -32,13 +33,15 @@ from .runtime import (
     Coro,
     Exchange,
     Flag,
+    Headers,
     Mailbox,
     NetworkError,
     Response,
     Runtime,
+    Semaphore,
     log,
     now,
-    read_json,
+    parse_json,
 )
 from .tracer import Tracer
 from .url import Endpoints, Secret, parse
@@ -91,7 +94,7 @@ class Session:
 
     def __init__(
         self,
-        make_runtime: Callable[[list[str], ssl.SSLContext | None], Runtime],
+        make_runtime: Callable[[list[str], ssl.SSLContext | None, Headers], Runtime],
         endpoints: Endpoints,
         token: str | None,
         ca: Authority,
@@ -124,23 +127,23 @@ class Session:
             tls = ssl.create_default_context(cafile=ca)  # type: ignore[arg-type]
         self._make_runtime = functools.partial(make_runtime, self.endpoints, tls)
         router = Router(self.endpoints, follow_leader)
-        self._cluster = _Cluster(router, Prober(self._make_runtime(), router))
+        self._cluster = _Cluster(router, Prober(self._make_runtime({}), router))
         self._begin_process()
 
     def _begin_process(self) -> None:
         if (cluster := self._cluster).prober.pid != os.getpid():
             inherited.append(cluster.prober)
-            cluster.prober = Prober(self._make_runtime(), cluster.router)
-        self._runtime = self._make_runtime()
+            cluster.prober = Prober(self._make_runtime({}), cluster.router)
+        self._runtime = self._make_runtime(self._headers)
         self._resources: dict[Resource, None] = {}
         self._slots: list[tuple[str, int]] = []  # the idle ones, with their last numbers
-        self._calls = self._runtime.semaphore(_CONNECTIONS)
-        self._uploads = self._runtime.semaphore(_CONNECTIONS)
+        self._calls = Semaphore(self._runtime.mailbox(), _CONNECTIONS)
+        self._uploads = Semaphore(self._runtime.mailbox(), _CONNECTIONS)
         self.result_waits: set[object] = set()  # those that have a connection
         self.push_lines: dict[tuple[str, str], deque[Mailbox[float]]] = {}  # by queue and order key
         self.closed = self._runtime.flag()
         self._batchers = {
-            (endpoint, writes): Batcher(self._runtime, self.closed)
+            (endpoint, writes): Batcher(self._runtime, self.closed, endpoint, writes)
             for endpoint in self.endpoints
             for writes in (False, True)
         }
@@ -192,9 +195,9 @@ class Session:
     async def _ping(self, endpoint: str) -> tuple[str, str] | None:
         with contextlib.suppress(NetworkError):
             response = await self._runtime.request(
-                endpoint, "GET", "/ping", self._headers, None, PING_TIMEOUT, Exchange()
+                endpoint, "GET", "/ping", {}, None, PING_TIMEOUT, Exchange()
             )
-            match await read_json(response, PING_TIMEOUT):
+            match parse_json(await response.read_all(PING_TIMEOUT)):
                 case {"node": str(node), "leader": str(leader)}:
                     return node, leader
         return None
@@ -334,7 +337,7 @@ class Session:
                 return await self.send_until(request, now() + self.timeout, stop=stop)
         request.may_share = not alone and request.fits_pipeline
         async with self._calls:
-            return await self.send_until(request, deadline, stop=stop)
+            return await self._deliver(request, deadline, ATTEMPT_TIMEOUT, stop, ())
 
     async def send_until(
         self,
@@ -350,15 +353,31 @@ class Session:
         The errors in `final` count as results, although they would be repeated otherwise.
         """
         self._notice_fork()
-        arguments = request, deadline, attempt_timeout, stop, final
+        return await self._deliver(request, deadline, attempt_timeout, stop, final)
+
+    def _deliver(self, request: Request, *limits: Any) -> Coro[Reply]:
         # A write that began without a slot never gets one: the cluster would not find its key.
-        if not (request.takes_slot and self.has_level(4)):
-            return await self._repeat(*arguments)
-        # KeyReused means that no attempt has written, and a clone of this machine has the slot.
-        with contextlib.suppress(errors.KeyReused), _lend_slot(self._slots, request):
-            return await self._repeat(*arguments)
-        with _lend_slot(self._slots, request):
-            return await self._repeat(*arguments)
+        if request.takes_slot and self.has_level(4):
+            return self._repeat_in_slot(request, *limits)
+        return self._repeat(request, *limits)
+
+    async def _repeat_in_slot(self, request: Request, *limits: Any, is_last: bool = False) -> Reply:
+        """Gives a write a slot, in which the cluster remembers it instead of under its key."""
+        self._notice_fork()  # a greenlet may have waited for a connection since before the fork
+        idle = self._slots
+        try:
+            name, number = idle.pop()
+        except IndexError:
+            name, number = os.urandom(16).hex(), 0
+        request.headers["Idempotency-Slot"] = f"{name}:{number + 1}"
+        try:
+            return await self._repeat(request, *limits)
+        except errors.KeyReused:  # no attempt has written, and a clone of this machine has the slot
+            if is_last:
+                raise
+        finally:  # the next number also shuts out a late copy of a write that was given up
+            idle.append((name, number + 1))
+        return await self._repeat_in_slot(request, *limits, is_last=True)
 
     def _learn(self, request: Request, answer: Answer, error: errors.Error | None) -> None:
         """Follows the cluster's level, which a restore can lower, and notices shared slots."""
@@ -389,7 +408,11 @@ class Session:
             if request.is_idempotent:  # leave time for other nodes
                 timeout = min(attempt_timeout, timeout if is_last else timeout / 2)
             try:
-                answer = await self._attempt(endpoint, request, may_move, timeout + extra)
+                if request.may_share and may_move:
+                    batcher = self._batchers[endpoint, request.writes]
+                    answer = await batcher.send(request, self._exchange, timeout + extra)
+                else:
+                    answer = await self._exchange(endpoint, request, may_move, timeout + extra)
             except NetworkError as failure:
                 failures = failures or Failures(request, self.endpoints)
                 failures.add_network_error(endpoint, failure)
@@ -459,57 +482,25 @@ class Session:
         after = answer.headers.get("Retry-After", "")
         return int(after) if after.isdecimal() else 1
 
-    def _attempt(
-        self, endpoint: str, request: Request, may_move: bool, timeout: float
-    ) -> Coro[Answer]:
-        if not (request.may_share and may_move):
-            return self._exchange(endpoint, request, may_move, timeout)
-        alone = functools.partial(self._exchange, endpoint, request, may_move)
-        post = functools.partial(self._post_pipeline, endpoint, request.writes)
-        return self._batchers[endpoint, request.writes].send(alone, request.as_item, post, timeout)
-
-    async def _post_pipeline(
-        self, endpoint: str, writes: bool, body: bytes, timeout: float
-    ) -> Answer:
-        pipeline = write_request("/pipeline", body, idempotent=False)
-        if not writes:
-            del pipeline.headers["Prefer"]  # a read is not strict alone, either
-        return await self._exchange(endpoint, pipeline, True, timeout)
-
     async def _exchange(
         self, endpoint: str, request: Request, may_move: bool, timeout: float
     ) -> Answer:
         body = request.source.chunks() if request.source else request.body
-        headers, content = self._headers | request.headers, None
+        content = None
         asks_raw = request.prefers_raw and endpoint not in self._cluster.json_only
         path = f"{request.path}&raw=true" if asks_raw else request.path
-        with self._cluster.prober.observe(endpoint, may_move) as exchange:
-            exchange.on_move = request.on_move
+        with self._cluster.prober.observe(endpoint, may_move, request.on_move) as exchange:
             response = await self._runtime.request(
-                endpoint, request.method, path, headers, body, timeout, exchange
+                endpoint, request.method, path, request.headers, body, timeout, exchange
             )
             if may_be_raw := asks_raw and response.status == 200:
                 content = raw_fields(response.headers, await response.read_all(timeout))
             elif not request.hands_over(response):
-                content = await read_json(response, timeout)
+                content = parse_json(await response.read_all(timeout))
         if may_be_raw and not content:
             self._cluster.json_only.add(endpoint)
             return await self._exchange(endpoint, request, may_move, timeout)
         return Answer(response.status, response.headers, content, response)
-
-
-@contextlib.contextmanager
-def _lend_slot(idle: list[tuple[str, int]], request: Request) -> Iterator[None]:
-    """Gives a write a slot, in which the cluster remembers it instead of under its key."""
-    try:
-        name, number = idle.pop()
-    except IndexError:
-        name, number = os.urandom(16).hex(), 0
-    request.headers["Idempotency-Slot"] = f"{name}:{number + 1}"
-    try:
-        yield
-    finally:  # the next number also shuts out a late copy of a write that was given up
-        idle.append((name, number + 1))
 
 
 def _parse_token(token: str | None) -> str:

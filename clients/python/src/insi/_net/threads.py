@@ -6,12 +6,12 @@ import queue
 import ssl
 import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from typing import Any, Generic, cast
 
 from .fork import Owner, may_start_threads, park_inherited_task, task_owner
 from .http import Pool, Response
-from .runtime import Coro, Exchange, T
+from .runtime import Coro, Exchange, Headers, T
 
 NEEDS_ASYNCIO = "asynchronous code needs a client of insi.aio.connect()"
 
@@ -21,7 +21,7 @@ def run(coroutine: Coro[T]) -> T:
     try:
         coroutine.send(None)
     except StopIteration as end:
-        return cast(T, end.value)
+        return end.value  # type: ignore[no-any-return]
     coroutine.close()
     raise RuntimeError(NEEDS_ASYNCIO)
 
@@ -57,31 +57,10 @@ class _Flag:
         return is_set
 
 
-class _Semaphore:
-    """Every call passes one. threading.Semaphore is written in Python, and much slower."""
-
-    def __init__(self, count: int) -> None:
-        self._places: queue.SimpleQueue[None] = queue.SimpleQueue()
-        for _ in range(count):
-            self._places.put(None)
-
-    async def __aenter__(self) -> None:
-        park_inherited_task()
-        self._places.get()
-
-    async def __aexit__(self, *exception: object) -> None:
-        self._places.put(None)
-
-
 class _Mailbox(Generic[T]):
     def __init__(self) -> None:
         self._queue: queue.SimpleQueue[T] = queue.SimpleQueue()
-
-    def put(self, item: T) -> None:
-        self._queue.put(item)
-
-    def empty(self) -> bool:
-        return self._queue.empty()
+        self.put, self.empty = self._queue.put, self._queue.empty
 
     async def get(self, timeout: float | None = None) -> T | None:
         try:
@@ -123,15 +102,15 @@ class _Task:
 class ThreadRuntime:
     can_cancel = False
 
-    def __init__(self, endpoints: list[str], tls: ssl.SSLContext | None) -> None:
-        self._pools = {endpoint: Pool(endpoint, tls) for endpoint in endpoints}
+    def __init__(self, endpoints: list[str], tls: ssl.SSLContext | None, headers: Headers) -> None:
+        self._pools = {endpoint: Pool(endpoint, tls, headers) for endpoint in endpoints}
 
     async def request(
         self,
         endpoint: str,
         method: str,
         path: str,
-        headers: Mapping[str, str],
+        headers: Headers,
         body: bytes | AsyncIterator[bytes] | None,
         timeout: float,
         exchange: Exchange,
@@ -145,9 +124,6 @@ class ThreadRuntime:
 
     def flag(self) -> _Flag:
         return _Flag()
-
-    def semaphore(self, count: int) -> _Semaphore:
-        return _Semaphore(count)
 
     def mailbox(self) -> _Mailbox[Any]:
         return _Mailbox()
