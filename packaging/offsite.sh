@@ -51,6 +51,27 @@ read_id() {
 
 # ---- push ----
 
+# On a remote that writes in place, such as SFTP, a killed upload leaves the beginning of a file,
+# and --immutable would refuse it for ever. Any other difference remains an error.
+complete_uploads() {
+    lines "$1" | rclone check --files-from-raw - --no-traverse --one-way --size-only --differ - \
+        "$folder" "$remote" 2>/dev/null | while read -r name; do
+        size=$(rclone lsf --format s "$remote/$name")
+        beginning=$(head -c "$size" "$folder/$name" | cksum)
+        [ "$(rclone cat "$remote/$name" | cksum)" != "$beginning" ] ||
+            rclone copyto "$folder/$name" "$remote/$name"
+    done
+}
+
+# upload NAMES [FLAG...]. After a failure, it prepares the next run.
+upload() {
+    uploaded=$1
+    shift
+    copy "$uploaded" "$folder" "$remote" --immutable "$@" && return
+    complete_uploads "$uploaded"
+    return 1
+}
+
 # A file in the archive lists what this remote has, so that no clock decides what is new.
 push_archive() {
     folder=$1 remote=$2
@@ -61,7 +82,7 @@ push_archive() {
     id=$(read_id "$remote")
     if [ -z "$id" ]; then
         : >"$sent"
-        copy cluster "$folder" "$remote" --immutable --checksum --no-traverse
+        upload cluster --checksum --no-traverse
     elif [ "$id" != "$(cat "$folder/cluster")" ]; then
         fail "$remote belongs to another cluster; give $folder a new name"
     fi
@@ -72,11 +93,11 @@ push_archive() {
     case $new in
     '') ;;
     *.backup*) # Daily, compare all files: the remote may have lost some.
-        copy "$all" "$folder" "$remote" --immutable --size-only
+        upload "$all" --size-only
         lines "$all" >"$sent"
         ;;
     *)
-        copy "$new" "$folder" "$remote" --immutable --checksum --no-traverse
+        upload "$new" --checksum --no-traverse
         lines "$new" >>"$sent"
         ;;
     esac

@@ -230,6 +230,20 @@ def test_the_copy_catches_up_after_outages_and_kills(bucket, tmp_path):
     assert files(tmp_path / "another remote") == files(home)
 
 
+@pytest.mark.parametrize("pattern", ["cluster", "*.backup", "*/*.log"])
+def test_a_cut_upload_is_completed_and_another_file_is_kept(tmp_path, pattern):
+    home, remote = tmp_path / "home", tmp_path / "remote"
+    make_up_day(home / "first", 1, 1)
+    path = next((home / "first").glob(pattern))
+    cut, push = remote / path.relative_to(home), [SCRIPT, "push", home, remote]
+    cut.parent.mkdir(parents=True)
+    cut.write_text("other")
+    assert [subprocess.call(push) for _ in range(2)] == [1, 1] and cut.read_text() == "other"
+    cut.write_text("" if pattern == "cluster" else path.read_text()[:-1])
+    assert [subprocess.call(push) for _ in range(2)] == [1, 0]
+    assert files(remote) == files(home) and cut.read_text() == path.read_text()
+
+
 def test_a_rebuilt_archiver_spoils_nothing_and_holds_up_nothing(bucket, tmp_path):
     home = tmp_path / "home"
     make_up_day(home / "first", 1, 2)
