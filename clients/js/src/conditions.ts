@@ -33,5 +33,6 @@ export function conditional(values: Record<string, Value>, conditions: Condition
     typeof lock === "object" ? { lock: lock.key, fence: fence ?? lock.fence } : { lock, fence };
   if (typeof lock === "object" && !held.lock) throw new TypeError("lock must be a lock or its key");
   const encoded = encode(oldValue === undefined ? values : { ...values, old_value: oldValue });
-  return { ...encoded, exists, index, ...held };
+  // V8 is many times slower to add properties to an object that begins with a spread.
+  return { exists, index, ...held, ...encoded };
 }

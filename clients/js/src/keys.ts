@@ -146,7 +146,7 @@ export abstract class Keys<
     const fields = { key, ...conditional(values, options), ttl: options.ttl };
     if (hasConditions(options)) await transport.needLevel(3, "a write with conditions", options);
     const evict = options.evict && (await transport.supports(4, options)) ? true : undefined;
-    return (await transport.write(this.#base + path, { ...fields, evict }, options)).index;
+    return (await transport.write(this.#base + path, { evict, ...fields }, options)).index;
   }
 }
 
