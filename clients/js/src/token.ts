@@ -56,8 +56,8 @@ export class TokenSource {
   }
 
   /** Resolves when there is a token that no node has refused. */
-  async ready(signal: AbortSignal): Promise<void> {
-    if (!this.#isUsable) await unlessAborted(this.#share(), [signal]);
+  async ready(...signals: Signals): Promise<void> {
+    if (!this.#isUsable) await unlessAborted(this.#share(), signals);
   }
 
   /** Gets a token that is signed after this call, which the one being fetched may not be. */
@@ -124,11 +124,11 @@ export class Renewal {
   }
 
   /** Call it before each attempt. */
-  async ready(signal: AbortSignal): Promise<void> {
+  async ready(...signals: Signals): Promise<void> {
     const mayWiden = this.#wantsWider && this.#token === this.#source.token;
     this.#wantsWider = false;
-    if (mayWiden) await this.#source.offerRenewal(signal);
-    await this.#source.ready(signal);
+    if (mayWiden) await this.#source.offerRenewal(...signals);
+    await this.#source.ready(...signals);
     [this.#token, this.#usedAt] = [this.#source.token, now()];
   }
 

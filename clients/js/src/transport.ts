@@ -14,7 +14,7 @@ import { Prober } from "./probe.js";
 import { PING_TIMEOUT, Router } from "./router.js";
 import type { Settings } from "./settings.js";
 import type { HttpRequest, HttpResponse } from "./stack.js";
-import { backoff, now, onAbort, Scope, sleep } from "./time.js";
+import { backoff, now, Scope, sleep } from "./time.js";
 import { Renewal, TokenSource } from "./token.js";
 import type { Tracer } from "./tracer.js";
 import { rawEntryBody } from "./value.js";
@@ -132,11 +132,7 @@ export class Transport {
   readonly #settings: Settings;
   readonly #tokens: TokenSource | { token: string };
   /** Calls that hang, and long uploads, must not hold up a renewal or each other. */
-  readonly #semaphores = {
-    calls: new Semaphore(100),
-    renewals: new Semaphore(32),
-    uploads: new Semaphore(32),
-  };
+  readonly #semaphores: Record<"calls" | "renewals" | "uploads", Semaphore>;
   /** Reads are batched apart from writes, which wait for the disks. */
   readonly #reads: Pipeline;
   readonly #writes: Pipeline;
@@ -162,7 +158,12 @@ export class Transport {
     this.#settings = settings;
     const { token } = settings;
     this.#tokens = typeof token === "string" ? { token } : new TokenSource(token, settings.timeout);
-    onAbort(closed, () => undefined); // Otherwise each single call adds and removes a listener.
+    // Their listeners stay on `closed`. Otherwise each single call would add and remove one.
+    this.#semaphores = {
+      calls: new Semaphore(100, closed),
+      renewals: new Semaphore(32, closed),
+      uploads: new Semaphore(32, closed),
+    };
     this.timeout = settings.timeout;
     this.resends = settings.resends;
     this.nodeCount = settings.nodes.length;
@@ -528,9 +529,9 @@ export class Transport {
       try {
         this.closed.throwIfAborted();
         signal?.throwIfAborted();
-        if (renewal) await this.#unlessStopped(signal, (stop) => renewal.ready(stop));
+        if (renewal) await renewal.ready(this.closed, signal);
         const hasToWait = semaphore?.tryEnter() === false;
-        if (hasToWait) await this.#unlessStopped(signal, (stop) => semaphore.wait(stop));
+        if (hasToWait) await semaphore.wait(signal);
         try {
           // The uploads before this one may rightly take any time.
           if (policy.semaphore === "uploads" && failures === 1) deadline = now() + timeout;
@@ -578,7 +579,8 @@ export class Transport {
       if (isHopeless || doubts.forbidRepeat || !mayRepeat()) {
         throw this.#giveUp(attempts.outage ?? error, doubts);
       }
-      await this.#unlessStopped(signal, (stop) => sleep(pause, stop));
+      const scope = new Scope(this.closed, signal);
+      await sleep(pause, scope.signal).finally(() => scope.detach());
     }
   }
 
@@ -604,15 +606,6 @@ export class Transport {
       doubts.outweigh(error) ??
       (isLostRead ? new Unavailable(error.message, { cause: error }) : error)
     );
-  }
-
-  async #unlessStopped(signal: AbortSignal | undefined, wait: (stop: AbortSignal) => unknown) {
-    const scope = new Scope(this.closed, signal);
-    try {
-      await wait(scope.signal);
-    } finally {
-      scope.detach();
-    }
   }
 
   /** The pause after a number of failures in a row. Each node gets one attempt without any. */

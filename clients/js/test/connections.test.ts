@@ -1,9 +1,10 @@
 // The HTTP stack under Node.js, the bound on connections, pipelines, and slots.
+import { getEventListeners } from "node:events";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { setImmediate, setTimeout } from "node:timers/promises";
 
-import { connect, KeyReused, OutcomeUnknown, PreconditionFailed, Unavailable } from "insi";
+import { Closed, connect, KeyReused, OutcomeUnknown, PreconditionFailed, Unavailable } from "insi";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { client, latch, refuse, serve } from "./helpers.js";
@@ -13,6 +14,8 @@ const times = <Result>(length: number, call: (at: number) => Promise<Result>) =>
   Promise.all(Array.from({ length }, (_, at) => call(at)));
 
 describe("connections", () => {
+  const lasting = new AbortController();
+
   test("a burst of calls, locks or uploads needs a bounded number of them", async () => {
     let [underWay, most] = [0, 0];
     const slots = new Set<string | undefined>();
@@ -59,6 +62,42 @@ describe("connections", () => {
     await vi.waitUntil(() => calls.includes("renew"), 60_000);
     stop.abort("enough");
     expect((await writes).slice(99)).toEqual([expect.any(OutcomeUnknown), "enough"]);
+  });
+
+  test.each([
+    ["no signal", () => undefined],
+    ["one signal", () => lasting.signal],
+    ["a signal each", () => new AbortController().signal],
+  ])("a burst with %s makes no signal to wait, and leaves no listener", async (_, signalOf) => {
+    const results = Array<object>(100).fill({ status: 200, body: { data: "v" } });
+    const endpoints = await serve((_, response) => response.end(JSON.stringify({ results })));
+    const db = client({ endpoints, token: () => "token" });
+    await times(100, () => db.get("k"));
+    const signals = Array.from({ length: 1000 }, signalOf);
+    const made = vi.spyOn(AbortController.prototype, "signal", "get");
+    onTestFinished(() => made.mockRestore());
+    await times(1000, (at) => db.get("k", { signal: signals[at] }));
+    expect(made.mock.calls.length, "a few for each of 10 requests").toBeLessThan(100);
+    expect(signals.flatMap((signal) => (signal ? getEventListeners(signal, "abort") : []))).toEqual(
+      [],
+    );
+  });
+
+  test("close() ends the calls in line, whenever they join it, as not written", async () => {
+    const db = client({
+      token: () => "token",
+      fetch: (_, { signal }) =>
+        new Promise((_, reject) => signal?.addEventListener("abort", reject)),
+    });
+    const write = () => db.set("k", "x".repeat(10_000), lasting).catch((error: unknown) => error);
+    const sent = times(100, write);
+    await setImmediate();
+    void db.close();
+    const inLine = [];
+    while (inLine.push(write()) < 30) await Promise.resolve();
+    expect(await Promise.all(inLine)).toEqual(Array(30).fill(expect.any(Closed)));
+    expect(await sent).toEqual(Array(100).fill(expect.any(OutcomeUnknown)));
+    expect(getEventListeners(lasting.signal, "abort")).toEqual([]);
   });
 
   test("the time in line counts for the timeout", async () => {
