@@ -9,6 +9,7 @@ import os
 import pickle
 import pydoc
 import signal
+import subprocess
 import sys
 import threading
 import time
@@ -309,6 +310,33 @@ def test_the_child_of_a_fork_is_another_consumer(db):
     child.start()
     child.join()
     assert db.get("parent").value != db.get("child").value
+
+
+FORK_IN_LINE = """
+import ctypes, gevent.monkey, os, sys
+wait = os.wait  # gevent's would not know the child
+gevent.monkey.patch_all()
+import insi
+from insi._net.threads import run
+
+db = insi.connect(sys.argv[1])
+db.get("k")
+places = db._inner._session._calls
+for _ in range(insi._net.session._CONNECTIONS):
+    run(places.__aenter__())
+read = gevent.spawn(db.get, "k")
+gevent.sleep(0)
+if ctypes.PyDLL(None).fork():  # without Python's hooks, as in uWSGI
+    os._exit(os.waitstatus_to_exitcode(wait()[1]))
+gevent.reinit()
+run(places.__aexit__())
+read.get(timeout=30)
+"""
+
+
+def test_a_read_that_waits_across_a_fork_leaves_the_parents_connection_alone(balancer):
+    subprocess.run([sys.executable, "-c", FORK_IN_LINE, balancer.url], check=True)
+    assert len(balancer.pairs) == 2
 
 
 def interrupt_a_hold(db, monkeypatch, interrupt):

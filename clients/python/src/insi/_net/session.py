@@ -352,10 +352,10 @@ class Session:
 
         The errors in `final` count as results, although they would be repeated otherwise.
         """
-        self._notice_fork()
         return await self._deliver(request, deadline, attempt_timeout, stop, final)
 
     def _deliver(self, request: Request, *limits: Any) -> Coro[Reply]:
+        self._notice_fork()  # a greenlet may have waited for a connection since before the fork
         # A write that began without a slot never gets one: the cluster would not find its key.
         if request.takes_slot and self.has_level(4):
             return self._repeat_in_slot(request, *limits)
@@ -363,7 +363,6 @@ class Session:
 
     async def _repeat_in_slot(self, request: Request, *limits: Any, is_last: bool = False) -> Reply:
         """Gives a write a slot, in which the cluster remembers it instead of under its key."""
-        self._notice_fork()  # a greenlet may have waited for a connection since before the fork
         idle = self._slots
         try:
             name, number = idle.pop()
