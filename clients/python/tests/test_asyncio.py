@@ -441,6 +441,28 @@ async def test_the_item_of_a_cancelled_wait_stays_first(db):
 
 
 @with_client
+async def test_a_cancelled_wait_does_not_search_the_line(db):
+    """Cancelling half of a long line would block the loop for seconds."""
+    comparisons = []
+
+    class Future(asyncio.Future):
+        __hash__ = asyncio.Future.__hash__
+
+        def __eq__(self, other):
+            comparisons.append(other)
+            return self is other
+
+    mailbox = db._session.runtime.mailbox()
+    waiters = [asyncio.create_task(mailbox.get()) for _ in range(100)]
+    with mock.patch.object(asyncio.get_running_loop(), "create_future", Future):
+        await asyncio.sleep(0)
+    for waiter in reversed(waiters):
+        waiter.cancel()
+    await asyncio.wait(waiters)
+    assert len(comparisons) <= len(waiters)
+
+
+@with_client
 async def test_a_flag_ends_all_waits_and_stays_set(db):
     flag = db._session.runtime.flag()
     waits = asyncio.gather(flag.wait(), flag.wait(600), flag.wait())

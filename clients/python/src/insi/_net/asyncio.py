@@ -6,7 +6,7 @@ import contextvars
 import io
 import ssl
 import weakref
-from collections import Counter, deque
+from collections import Counter, OrderedDict, deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, Generic
 
@@ -147,11 +147,11 @@ class _Mailbox(Generic[T]):
 
     def __init__(self) -> None:
         self._items: deque[T] = deque()
-        self._getters: deque[asyncio.Future[T | None]] = deque()
+        self._getters: OrderedDict[asyncio.Future[T | None], None] = OrderedDict()
 
     def put(self, item: T) -> None:
         while self._getters:
-            if not (getter := self._getters.popleft()).done():
+            if not (getter := self._getters.popitem(last=False)[0]).done():
                 return getter.set_result(item)
         self._items.append(item)
 
@@ -162,7 +162,7 @@ class _Mailbox(Generic[T]):
         if self._items:
             return self._items.popleft()
         loop = asyncio.get_running_loop()
-        self._getters.append(getter := loop.create_future())
+        self._getters[getter := loop.create_future()] = None
         timer = None if timeout is None else loop.call_later(timeout, self._dismiss, getter)
         try:
             return await getter  # type: ignore[no-any-return]
@@ -177,8 +177,7 @@ class _Mailbox(Generic[T]):
                 timer.cancel()
 
     def _dismiss(self, getter: asyncio.Future[T | None]) -> None:
-        if getter in self._getters:
-            self._getters.remove(getter)
+        self._getters.pop(getter, None)
         if not getter.done():
             getter.set_result(None)
 
