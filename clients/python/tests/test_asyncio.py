@@ -429,6 +429,18 @@ def test_a_mailbox_loses_no_item_to_cancellations_and_timeouts(seed):
 
 
 @with_client
+async def test_a_mailbox_serves_the_longest_wait_first(db):
+    """Otherwise a call could wait for a place until its timeout."""
+    mailbox = db._session.runtime.mailbox()
+    waits = asyncio.gather(*(mailbox.get() for _ in range(3)))
+    await asyncio.sleep(0)
+    for number in range(4):
+        mailbox.put(number)
+    assert await mailbox.get() == 3
+    assert await waits == [0, 1, 2]
+
+
+@with_client
 async def test_the_item_of_a_cancelled_wait_stays_first(db):
     mailbox = db._session.runtime.mailbox()
     waiter = asyncio.create_task(mailbox.get())
