@@ -16,7 +16,7 @@ VALUE = "x" * 64
 
 
 def with_threads(command: tuple[str, ...], count: int, callers: int) -> float:
-    db = redis.Redis(**ADDRESS)
+    db = redis.Redis(**ADDRESS, max_connections=callers)
 
     def loop(numbers: Iterator[int]) -> None:
         for _ in numbers:
@@ -46,7 +46,7 @@ async def with_tasks(command: tuple[str, ...], count: int, callers: int) -> floa
         for _ in numbers:
             assert await db.execute_command(*command)
 
-    async with redis.asyncio.Redis(**ADDRESS) as db:
+    async with redis.asyncio.Redis(**ADDRESS, max_connections=callers) as db:
         for calls in count // 10, count:
             began = time.perf_counter()
             await asyncio.gather(*map(loop, [iter(range(calls))] * callers))
