@@ -22,7 +22,7 @@ def with_threads(command: tuple[str, ...], count: int, callers: int) -> float:
         for _ in numbers:
             assert db.execute_command(*command)
 
-    for calls in count // 10, count:
+    for calls in count // 10 + callers, count:  # the warm-up opens the connections
         began = time.perf_counter()
         with concurrent.futures.ThreadPoolExecutor(callers) as executor:
             list(executor.map(loop, [iter(range(calls))] * callers))
@@ -47,7 +47,7 @@ async def with_tasks(command: tuple[str, ...], count: int, callers: int) -> floa
             assert await db.execute_command(*command)
 
     async with redis.asyncio.Redis(**ADDRESS, max_connections=callers) as db:
-        for calls in count // 10, count:
+        for calls in count // 10 + callers, count:  # the warm-up opens the connections
             began = time.perf_counter()
             await asyncio.gather(*map(loop, [iter(range(calls))] * callers))
         return time.perf_counter() - began
