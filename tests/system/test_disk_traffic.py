@@ -7,8 +7,10 @@ import statistics
 from contextlib import closing
 from pathlib import Path
 
+from harness import processes
 from harness.client import expect
 from harness.node import Node
+from harness.restoring import back_up
 from harness.wait import until
 
 HUGE = 10**12  # freeing this many bytes gradually would take over an hour
@@ -34,6 +36,19 @@ def test_a_small_write_counts_as_one_small_folio(make_cluster) -> None:
             cost("v" * 60_000)
         until(prepared.exists, "no more zeros are written")
         assert statistics.median(cost("v") for _ in range(21)) <= FOLIO_BYTES
+
+
+def test_a_snapshot_writes_its_pages_once(make_cluster) -> None:
+    """Pages that change after their writeback pile up until the last sync, and stall the log."""
+    node = make_cluster().start().nodes[0]
+    with closing(node.root()) as client:
+        for batch in range(20):
+            expect(client.batchset((f"{batch}/{n}", "v" * 1000) for n in range(1000)), 200)
+    storage = node.worker("storage").pid
+    before = processes.written_bytes(storage)
+    back_up(node)
+    (file,) = Path(node.data).glob("snapshots/*/storage.mdb")
+    assert processes.written_bytes(storage) - before < 1.1 * file.stat().st_size
 
 
 def outdate_a_snapshot(node: Node, data: str, size: int) -> Path:

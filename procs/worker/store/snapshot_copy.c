@@ -17,6 +17,7 @@
 
 /* One transaction reads this much, in a millisecond or less. The thread then pauses. */
 #define COPY_STEP_BYTES (256u << 10)
+#define COPY_LAG_BYTES (4 * COPY_STEP_BYTES)
 #define COPY_WAIT_NS NS_PER_MS     /* while the worker still copies a large old record */
 #define COPY_SUM_SPEED (64u << 20) /* bytes a second, at least; the file is usually cached */
 
@@ -103,14 +104,16 @@ static int copy_add(enum map_database database, const MDB_val *key, const MDB_va
     return error != 0 ? copy_failed(copy, "add", error) : 0;
 }
 
-/* Writes to the disk what was added since the last call. */
+/* Writes to the disk what was added a few calls ago. LMDB reuses the pages that a commit frees two
+ * commits later. If those were on the disk already, they would stay dirty until the last sync, and
+ * the log would wait for all of them. */
 static int copy_flush(struct snapshot_copy *copy)
 {
     uint64_t end;
 
     int error = map_build_flush(copy->build, &end);
-    if (error == 0)
-        error = spool_follow(&copy->spool, end);
+    if (error == 0 && end > COPY_LAG_BYTES)
+        error = spool_follow(&copy->spool, end - COPY_LAG_BYTES);
     return error != 0 ? copy_failed(copy, "write", error) : 0;
 }
 
