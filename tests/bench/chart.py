@@ -109,7 +109,7 @@ def chart(rows: dict[str, Row]) -> Iterator[str]:
     yield STYLE
     yield f'<rect class="paper" {size}/>'
     yield from drawn
-    legend = "Bars show the median rate a second. Each group has its own scale."
+    legend = "Bars show medians, in calls or jobs a second. Each group has its own scale."
     if any(len(rates) > 1 for row in rows.values() for rates in row.values()):
         legend += " Lines show the range."
     yield text(MARGIN, height - MARGIN, legend)
