@@ -32,7 +32,8 @@ static void founding_log_dispute(struct founding *founding, const struct peer *f
              LOG_STR("reason", answer->verdict == PEER_VERDICT_WAIT
                                    ? "that node was started with --found"
                                    : "its configuration has a different defaultLeader, or its log "
-                                     "is missing; run insid --diagnose there"));
+                                     "is missing; do not use --found, and run insid --diagnose "
+                                     "there"));
 }
 
 void founding_note(struct founding *founding, const struct peer *from,

@@ -9,7 +9,8 @@
  *   4. If several nodes want to found one, --found goes before defaultLeader, then the smaller
  *      name.
  *   5. A node that misses its log agrees to no other founder, because its maps may be the last
- *      copy. As defaultLeader it needs answers, but no agreement: it stops instead of founding.
+ *      copy. Only --found overrides that. As defaultLeader it needs answers, but no agreement: it
+ *      stops instead of founding.
  *
  * joining.h sends the requests and acts on the verdict. admission.h answers other nodes. Everything
  * that the struct points to is borrowed for life.
