@@ -125,6 +125,7 @@ static int store_find_end(struct archive_store *store)
     if (error == 0 && backups.count > 0) {
         store->backup = backups.files[backups.count - 1];
         store->backup_bytes = store_file_bytes(store, &store->backup);
+        store->oldest_ms = backups.files[0].date_ms;
         store->second_ms = backups.files[MIN(1, backups.count - 1)].date_ms;
         store->newest_ms = store->backup.date_ms;
     }

@@ -26,8 +26,9 @@ struct archive_store {
     uint64_t backup_bytes;
     uint64_t log_bytes;   /* since that backup */
     uint64_t list_due_ms; /* boot time: when to check for removed log files */
-    /* When it was opened: the dates of its second (or only) backup and newest file; 0: none. */
-    uint64_t second_ms, newest_ms;
+    /* When it was opened: the dates of its first and second (or only) backup, and of its newest
+     * file; 0: none. */
+    uint64_t oldest_ms, second_ms, newest_ms;
 
     char log_part[ARCHIVE_PATH_BYTES], backup_part[ARCHIVE_PATH_BYTES];
     int fd; /* of log_part; -1: all entries are synced */

@@ -18,7 +18,8 @@
 
 #define ARCHIVER_KEEP_MS (168ull * 3600 * 1000)
 #define ARCHIVER_DAY_MS (24ull * 3600 * 1000)
-#define ARCHIVER_MONTHS_MAX 36 /* more than anybody would mean by "m" */
+#define ARCHIVER_MONTHS_LIKELY 12 /* up to this, "m" more likely means months than minutes */
+#define ARCHIVER_MONTHS_MAX 36    /* more than anybody would mean by "m" */
 #define ARCHIVER_POLL_S 1
 #define ARCHIVER_SYNC_MS 5000
 #define ARCHIVER_WARN_NS (60 * NS_PER_S)
@@ -138,8 +139,8 @@ static int archiver_run(struct archiver *archiver)
 }
 
 /* "3m" means months in restic and borg. An archiver that has really kept minutes leaves less than a
- * day after its second backup, so a longer archive loses nothing. The first backup proves nothing:
- * it stays from one run to the next, which may be a week later. */
+ * day after its second backup, so a longer archive loses nothing. The first backup stays from one
+ * run to the next, which may be a week later. So it counts only where months are likely. */
 static void archiver_check_minutes(struct archiver *archiver, const char *keep)
 {
     char *unit;
@@ -149,7 +150,9 @@ static void archiver_check_minutes(struct archiver *archiver, const char *keep)
         return;
     print_error("Warning", "--keep %s means minutes, not months; write %lumin or %lud", keep, count,
                 count * 30);
-    if (archiver->store.newest_ms <= archiver->store.second_ms + ARCHIVER_DAY_MS)
+    const struct archive_store *store = &archiver->store;
+    const uint64_t from_ms = count <= ARCHIVER_MONTHS_LIKELY ? store->oldest_ms : store->second_ms;
+    if (store->newest_ms <= from_ms + ARCHIVER_DAY_MS)
         return;
     print_error("Warning", "the archive spans more than a day, so nothing is deleted until you "
                            "correct --keep");

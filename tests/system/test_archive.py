@@ -437,7 +437,8 @@ def test_minutes_that_may_mean_months_delete_no_long_past(node, archive):
     assert archive.backups()[0] == second
 
 
-def test_a_weekly_run_that_keeps_minutes_still_deletes(make_cluster, tmp_path):
+@pytest.mark.parametrize(("keep", "backups"), [("30m", [1, 2, 2, 2]), ("3m", [1, 2, 3, 4])])
+def test_a_weekly_run_deletes_unless_months_are_likely(make_cluster, tmp_path, keep, backups):
     cluster = make_cluster()
     archive, node = Archive(cluster, tmp_path), cluster.nodes[0]
     clock = Clock(cluster, node)
@@ -449,10 +450,10 @@ def test_a_weekly_run_that_keeps_minutes_still_deletes(make_cluster, tmp_path):
             until(lambda: excerpt(root, 0)[0].shift_ms > ahead_ms - DAY_MS, "a new date", pause=0.1)
         put(node)
         env = {"PATH": "/usr/bin:/bin", "INSI_TEST_WALL_OFFSET_MS": str(ahead_ms)}
-        archive.catch_up("--keep", "30m", env=env)
+        archive.catch_up("--keep", keep, env=env)
         return len(archive.backups())
 
-    assert [run_after(week * 7 * DAY_MS) for week in range(4)] == [1, 2, 2, 2]
+    assert [run_after(week * 7 * DAY_MS) for week in range(4)] == backups
 
 
 def test_no_clock_makes_retention_delete_the_newest_point(make_cluster, tmp_path):
