@@ -44,7 +44,8 @@ class Mistake:
     def asking(self, prefix=()):
         """An undo that waits for its answer: (process, the terminal's other end)."""
         ours, theirs = os.openpty()
-        command = [*prefix, INSIC, *self.words, *self.keys]
+        # A shell's background job, such as this test run, may ignore SIGINT.
+        command = ["env", "--default-signal=INT", *prefix, INSIC, *self.words, *self.keys]
         with subprocess.Popen(
             command, stdin=theirs, stderr=subprocess.PIPE, start_new_session=True
         ) as process:
