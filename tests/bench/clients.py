@@ -377,7 +377,7 @@ def main():
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--only", nargs="+", choices=PARTS, default=USUAL, help="these parts")
-    parser.add_argument("--rows", nargs="+", help="only these rows of calls, such as set:512")
+    parser.add_argument("--rows", nargs="+", help="only these modes and callers, such as set:512")
     parser.add_argument("--seconds", type=float, default=2, help="of each run in each turn (2)")
     parser.add_argument("--turns", type=int, default=3, help="of each comparison (3)")
     parser.add_argument("--calls", type=int, default=1_000_000, help="for memory (1000000)")

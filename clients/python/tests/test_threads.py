@@ -340,7 +340,7 @@ def test_a_read_that_waits_across_a_fork_leaves_the_parents_connection_alone(bal
 
 
 def interrupt_a_hold(db, monkeypatch, interrupt):
-    """Calls `interrupt` with a job, while a commit that holds this job is under way."""
+    """Calls `interrupt` with a job, while a commit that holds this job is in flight."""
 
     def send(*arguments):
         monkeypatch.setattr("insi._tx._commit_in_order", original)
