@@ -8,6 +8,8 @@
  *   Some seeds start nodes with --found. Then all links work, and nodes with data stay up, as
  *   docs/internals/peers.md asks for. In the others links are cut, nodes with data die, too, and
  *   they lose their disks while another one still has its data.
+ *   In some seeds, nodes begin with the maps of an earlier cluster, but without its log. Only
+ *   --found may found a cluster over them, until an operator gives them up.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -49,6 +51,7 @@ struct peers { /* one node's view of the others; its own slot is empty */
 
 struct founder {
     bool is_up;
+    bool has_old_maps;
     uint8_t cluster; /* on its disk; 0: none */
     uint8_t joins;   /* the cluster that has accepted it, and whose log arrives at join_ns */
     uint64_t join_ns;
@@ -173,11 +176,31 @@ static void founding_start(struct founding_world *world, uint32_t number)
                           .peers = &node->peers,
                           .is_default = strcmp(name, world->config.default_leader) == 0,
                           .is_forced = world->is_forced && rng_below(&world->rng, 2) == 0,
+                          .misses_log = node->has_old_maps,
                           .since_ns = world->now_ns};
-    sim_trace(world->sim, "%lu ms: %s starts%s%s", world->now_ns / SIM_MS, name,
-              node->cluster != 0 ? " with data" : "",
+    sim_trace(world->sim, "%lu ms: %s starts%s%s%s", world->now_ns / SIM_MS, name,
+              node->cluster != 0 ? " with data" : "", node->has_old_maps ? " with old maps" : "",
               node->founding.is_forced ? " with --found" : "");
     founding_send_all(world, number, LETTER_UP);
+}
+
+static void founding_stop(struct founding_world *world, uint32_t number)
+{
+    world->list[number].is_up = false;
+    founding_send_all(world, number, LETTER_DOWN);
+}
+
+static void founding_found(struct founding_world *world, struct founder *node)
+{
+    const char *name = node->founding.node;
+    node->cluster = ++world->clusters;
+    sim_trace(world->sim, "%lu ms: %s founds a cluster", world->now_ns / SIM_MS, name);
+    if (world->clusters > 1)
+        sim_fail(world->sim, "founding", "%s founds a second cluster", name);
+    for (uint32_t i = 0; i < world->config.node_count; i++)
+        if (world->list[i].has_old_maps && !node->founding.is_forced)
+            sim_fail(world->sim, "founding", "%s founds a cluster over the maps of %s", name,
+                     world->config.nodes[i].id);
 }
 
 static void founding_turn(struct founding_world *world, uint32_t number)
@@ -188,11 +211,11 @@ static void founding_turn(struct founding_world *world, uint32_t number)
     if (!node->is_up || node->cluster != 0)
         return;
     if (founding_is_due(&node->founding, world->now_ns)) {
-        node->cluster = ++world->clusters;
-        sim_trace(world->sim, "%lu ms: %s founds a cluster", world->now_ns / SIM_MS,
-                  node->founding.node);
-        if (world->clusters > 1)
-            sim_fail(world->sim, "founding", "%s founds a second cluster", node->founding.node);
+        if (node->has_old_maps) { /* as replica_load.c does */
+            founding_stop(world, number);
+            return;
+        }
+        founding_found(world, node);
     }
     if (node->ask_ns > world->now_ns)
         return;
@@ -221,8 +244,7 @@ static void founding_disturb(struct founding_world *world)
     } else if (world->is_forced && node->cluster != 0) {
         return; /* --found may not know of a cluster whose nodes are all down */
     } else if (rng_below(&world->rng, 2) == 0) {
-        node->is_up = false;
-        founding_send_all(world, number, LETTER_DOWN);
+        founding_stop(world, number);
         if (founding_can_lose(world, number) && rng_below(&world->rng, 2) == 0) {
             node->cluster = 0;
             node->down_until = world->now_ns + FOUNDING_DISK_NS;
@@ -234,6 +256,19 @@ static void founding_disturb(struct founding_world *world)
         sim_trace(world->sim, "%lu ms: %s is not heard by %s until %lu ms", world->now_ns / SIM_MS,
                   world->config.nodes[number].id, world->config.nodes[other].id,
                   world->cut_until[number][other] / SIM_MS);
+    }
+}
+
+/* The operator gives up the old maps that are left, and starts all nodes. */
+static void founding_repair(struct founding_world *world)
+{
+    for (uint32_t i = 0; i < world->config.node_count; i++) {
+        struct founder *node = &world->list[i];
+        if (node->has_old_maps && node->is_up && node->cluster == 0)
+            founding_stop(world, i);
+        node->has_old_maps = false;
+        if (!node->is_up)
+            founding_start(world, i);
     }
 }
 
@@ -278,13 +313,14 @@ void sim_founding_run(struct sim_world *world)
     founders.config.default_leader = nodes[rng_below(&founders.rng, founders.config.node_count)].id;
     founders.is_forced = rng_below(&founders.rng, 2) == 0;
     founders.delay_ns = rng_below(&founders.rng, NS_PER_S / 2);
+    if (rng_below(&founders.rng, 4) == 0)
+        for (uint32_t i = 0; i < founders.config.node_count; i++)
+            founders.list[i].has_old_maps = rng_below(&founders.rng, 2) == 0;
     for (; founders.now_ns < FOUNDING_END_NS; founders.now_ns += FOUNDING_TICK_NS) {
         if (founders.now_ns < FOUNDING_TROUBLE_NS && rng_below(&founders.rng, 40) == 0)
             founding_disturb(&founders);
-        for (uint32_t i = 0; i < founders.config.node_count; i++)
-            if (founders.now_ns >= FOUNDING_TROUBLE_NS + FOUNDING_DISK_NS &&
-                !founders.list[i].is_up)
-                founding_start(&founders, i);
+        if (founders.now_ns == FOUNDING_TROUBLE_NS + FOUNDING_DISK_NS)
+            founding_repair(&founders);
         founding_tick(&founders);
     }
     for (uint32_t i = 0; i < founders.config.node_count; i++)

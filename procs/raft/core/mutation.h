@@ -73,6 +73,7 @@
     X(NO_HAND_OVER, "a leader whose disk or worker stands still leads on")                         \
     X(TIME_OF_OWN_CLOCK, "a leader takes its own wall clock for cluster time")                     \
     X(TIME_RUNS_BACK, "a leader's stamps may be earlier than those in its log")                    \
+    X(FOUND_OVER_MAPS, "a node that has only its maps agrees to a new cluster")                    \
     X(FOUND_BESIDE, "a node founds a cluster although it knows one")                               \
     X(FOUND_BEFORE_RIVALS, "a node with --found does not let another one go first")                \
     X(FOUND_BY_OLD_ANSWERS, "answers count however old they are")

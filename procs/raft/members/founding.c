@@ -57,7 +57,8 @@ void founding_note(struct founding *founding, const struct peer *from,
 
 void founding_answer(const struct founding *founding, struct peer_join_answer *answer)
 {
-    const bool objects = founding->is_forced || founding->misses_log;
+    const bool objects =
+        founding->is_forced || (founding->misses_log && !RAFT_MUTANT(FOUND_OVER_MAPS));
     answer->verdict = founding->is_forced ? PEER_VERDICT_WAIT : PEER_VERDICT_NO_CLUSTER;
     answer->leader = slice_text(objects ? founding->node : founding->config->default_leader);
 }
