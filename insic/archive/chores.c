@@ -3,6 +3,8 @@
 
 #include <fcntl.h>
 #include <signal.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/param.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
@@ -19,6 +21,31 @@
 /* Each attempt makes a node write a snapshot. */
 #define CHORES_RETRY_MS 2000
 #define CHORES_PAUSE_MS (10ull * 60 * 1000)
+#define CHORES_MONTHS_LIKELY 12 /* up to this, "m" more likely means months than minutes */
+#define CHORES_MONTHS_MAX 36    /* more than anybody would mean by "m" */
+
+/* ---- minutes or months ---- */
+
+/* "3m" means months in restic and borg. An archiver that has really kept minutes leaves less than a
+ * day after its second backup, so a longer archive loses nothing. The first backup stays from one
+ * run to the next, which may be a week later. So it counts only where months are likely. */
+void archive_chores_check_keep(struct archive_chores *chores, const char *keep)
+{
+    char *unit;
+    const unsigned long count = strtoul(keep, &unit, 10);
+    unit += strspn(unit, " ");
+    if (count > CHORES_MONTHS_MAX || unit[0] != 'm' || unit[1 + strspn(unit + 1, " ")] != '\0')
+        return;
+    print_error("Warning", "--keep %s means minutes, not months; write %lumin or %lud", keep, count,
+                count * 30);
+    const struct archive_store *store = chores->store;
+    const uint64_t from_ms = count <= CHORES_MONTHS_LIKELY ? store->oldest_ms : store->second_ms;
+    if (store->newest_ms <= from_ms + CHORES_DAY_MS)
+        return;
+    print_error("Warning", "the archive spans more than a day, so nothing is deleted until you "
+                           "correct --keep");
+    chores->keep_ms = UINT64_MAX;
+}
 
 /* ---- the child ---- */
 

@@ -2,7 +2,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <signal.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -17,9 +16,6 @@
 #include "insic/text/terminal.h"
 
 #define ARCHIVER_KEEP_MS (168ull * 3600 * 1000)
-#define ARCHIVER_DAY_MS (24ull * 3600 * 1000)
-#define ARCHIVER_MONTHS_LIKELY 12 /* up to this, "m" more likely means months than minutes */
-#define ARCHIVER_MONTHS_MAX 36    /* more than anybody would mean by "m" */
 #define ARCHIVER_POLL_S 1
 #define ARCHIVER_SYNC_MS 5000
 #define ARCHIVER_WARN_NS (60 * NS_PER_S)
@@ -138,27 +134,6 @@ static int archiver_run(struct archiver *archiver)
     return archiver->chores.has_failed ? E_IO : 0;
 }
 
-/* "3m" means months in restic and borg. An archiver that has really kept minutes leaves less than a
- * day after its second backup, so a longer archive loses nothing. The first backup stays from one
- * run to the next, which may be a week later. So it counts only where months are likely. */
-static void archiver_check_minutes(struct archiver *archiver, const char *keep)
-{
-    char *unit;
-    const unsigned long count = strtoul(keep, &unit, 10);
-    unit += strspn(unit, " ");
-    if (count > ARCHIVER_MONTHS_MAX || unit[0] != 'm' || unit[1 + strspn(unit + 1, " ")] != '\0')
-        return;
-    print_error("Warning", "--keep %s means minutes, not months; write %lumin or %lud", keep, count,
-                count * 30);
-    const struct archive_store *store = &archiver->store;
-    const uint64_t from_ms = count <= ARCHIVER_MONTHS_LIKELY ? store->oldest_ms : store->second_ms;
-    if (store->newest_ms <= from_ms + ARCHIVER_DAY_MS)
-        return;
-    print_error("Warning", "the archive spans more than a day, so nothing is deleted until you "
-                           "correct --keep");
-    archiver->chores.keep_ms = UINT64_MAX;
-}
-
 int command_archive(struct client *client, struct arguments *arguments)
 {
     const char *folder = arguments->list[0], *keep = arguments_flag(arguments, "--keep");
@@ -187,7 +162,7 @@ int command_archive(struct client *client, struct arguments *arguments)
         return error;
     error = archive_store_open(&archiver.store, folder);
     if (error == 0 && keep)
-        archiver_check_minutes(&archiver, keep);
+        archive_chores_check_keep(&archiver.chores, keep);
     error = error != 0 ? error : archiver_run(&archiver);
     archive_store_close(&archiver.store);
     return error;
