@@ -1,6 +1,7 @@
 /* chores.c - decides which chore is due, and runs it in a child. */
 #include "insic/archive/chores.h"
 
+#include <ctype.h>
 #include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -34,13 +35,14 @@ void archive_chores_check_keep(struct archive_chores *chores, const char *keep)
     char *unit;
     const unsigned long count = strtoul(keep, &unit, 10);
     unit += strspn(unit, " ");
-    if (count > CHORES_MONTHS_MAX || unit[0] != 'm' || unit[1 + strspn(unit + 1, " ")] != '\0')
+    if (count > CHORES_MONTHS_MAX || tolower((unsigned char)unit[0]) != 'm' ||
+        unit[1 + strspn(unit + 1, " ")] != '\0')
         return;
     print_error("Warning", "--keep %s means minutes, not months; write %lumin or %lud", keep, count,
                 count * 30);
     const struct archive_store *store = chores->store;
     const uint64_t from_ms = count <= CHORES_MONTHS_LIKELY ? store->oldest_ms : store->second_ms;
-    if (store->newest_ms <= from_ms + CHORES_DAY_MS)
+    if (from_ms == 0 || store->newest_ms <= from_ms + CHORES_DAY_MS)
         return;
     print_error("Warning", "the archive spans more than a day, so nothing is deleted until you "
                            "correct --keep");

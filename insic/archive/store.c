@@ -126,7 +126,7 @@ static int store_find_end(struct archive_store *store)
         store->backup = backups.files[backups.count - 1];
         store->backup_bytes = store_file_bytes(store, &store->backup);
         store->oldest_ms = backups.files[0].date_ms;
-        store->second_ms = backups.files[MIN(1, backups.count - 1)].date_ms;
+        store->second_ms = backups.count > 1 ? backups.files[1].date_ms : 0;
         store->newest_ms = store->backup.date_ms;
     }
     error = error != 0 ? error : archive_list_logs(&store->archive, store->backup.last, &logs);

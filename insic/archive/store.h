@@ -26,8 +26,7 @@ struct archive_store {
     uint64_t backup_bytes;
     uint64_t log_bytes;   /* since that backup */
     uint64_t list_due_ms; /* boot time: when to check for removed log files */
-    /* When it was opened: the dates of its first and second (or only) backup, and of its newest
-     * file; 0: none. */
+    /* When it was opened: the dates of its first two backups and of its newest file; 0: none. */
     uint64_t oldest_ms, second_ms, newest_ms;
 
     char log_part[ARCHIVE_PATH_BYTES], backup_part[ARCHIVE_PATH_BYTES];
