@@ -53,13 +53,16 @@ read_id() {
 
 # On a remote that writes in place, such as SFTP, a killed upload leaves the beginning of a file,
 # and --immutable would refuse it for ever. Any other difference remains an error.
+# Each run meets such a difference again, so cmp ends the download at the first wrong byte.
 complete_uploads() {
-    lines "$1" | rclone check --files-from-raw - --no-traverse --one-way --size-only --differ - \
+    checked=$1
+    shift
+    lines "$checked" | rclone check --files-from-raw - --one-way --size-only --differ - "$@" \
         "$folder" "$remote" 2>/dev/null | while read -r name; do
         size=$(rclone lsf --format s "$remote/$name")
-        beginning=$(head -c "$size" "$folder/$name" | cksum)
-        [ "$(rclone cat "$remote/$name" | cksum)" != "$beginning" ] ||
-            rclone copyto "$folder/$name" "$remote/$name"
+        [ "$size" -lt "$(wc -c <"$folder/$name")" ] || continue
+        rclone cat "$remote/$name" | cmp -s -n "$size" - "$folder/$name" || continue
+        rclone copyto "$folder/$name" "$remote/$name"
     done
 }
 
@@ -68,7 +71,7 @@ upload() {
     uploaded=$1
     shift
     copy "$uploaded" "$folder" "$remote" --immutable "$@" && return
-    complete_uploads "$uploaded"
+    complete_uploads "$uploaded" "$@"
     return 1
 }
 

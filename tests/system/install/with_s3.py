@@ -50,6 +50,7 @@ class Relay(socketserver.BaseRequestHandler):
         with suppress(OSError):
             while data := s3.recv(1 << 16):
                 self.request.sendall(data)
+                self.server.received += len(data)
             self.request.shutdown(socket.SHUT_RDWR)
 
 
@@ -59,10 +60,11 @@ class Bucket(socketserver.ThreadingTCPServer):
     def __init__(self, port):
         super().__init__(("127.0.0.1", 0), Relay)
         self.s3, self.requests, self.admits = ("127.0.0.1", port), [], lambda: True
+        self.received = 0
 
     def run(self, command, status=0):
-        """Returns its errors. Afterwards, `requests` has only those of this command."""
-        self.requests = []
+        """Returns its errors. Afterwards, `requests` and `received` count only this command."""
+        self.requests, self.received = [], 0
         run = subprocess.run(command, capture_output=True, text=True, timeout=600, check=False)
         assert run.returncode == status, run.stdout + run.stderr
         return run.stderr
@@ -242,6 +244,23 @@ def test_a_cut_upload_is_completed_and_another_file_is_kept(tmp_path, pattern):
     cut.write_text("" if pattern == "cluster" else path.read_text()[:-1])
     assert [subprocess.call(push) for _ in range(2)] == [1, 0]
     assert files(remote) == files(home) and cut.read_text() == path.read_text()
+
+
+def test_a_backup_that_differs_costs_no_download_and_no_request_for_each_file(bucket, tmp_path):
+    home, other, size = tmp_path / "home", tmp_path / "other", 64 << 20
+    make_up_day(home / "first", 1, 100)
+    (backup,) = (home / "first").glob("*.backup")
+    os.truncate(backup, size)
+    bucket.run(cron := command_of_cron(home))
+    for day, (beginning, more) in enumerate([("other", -1), (backup.name, 1)], 2):
+        other.write_text(beginning)
+        os.truncate(other, size + more)
+        bucket.run(["rclone", "copyto", other, f"{REMOTE}/first/{backup.name}"])
+        make_up_day(home / "first", day, 1)
+        assert backup.name in bucket.run(cron, 1)
+        print(len(bucket.requests), "requests,", bucket.received, "bytes")
+        assert len(bucket.requests) < 50 and bucket.received < size / 2
+        assert bucket.files() == files(home)
 
 
 def test_a_rebuilt_archiver_spoils_nothing_and_holds_up_nothing(bucket, tmp_path):
