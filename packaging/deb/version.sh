@@ -38,7 +38,15 @@ if [ ! -e .git ]; then
     exit
 fi
 
-build=git$(git log -1 --no-show-signature --date=format-local:$date_format --format=%cd.%h)
+# In a container, git may be missing, or refuse the clone of another user. Then nothing proves that
+# these sources are the release.
+if ! build=git$(git log -1 --no-show-signature --date=format-local:$date_format --format=%cd.%h)
+then
+    is_released <CHANGELOG.md && sign=+ || sign='~'
+    echo "$version${sign}git$(date -r CHANGELOG.md +$date_format)"
+    exit
+fi
+
 status=$(git status --porcelain --untracked-files=normal)
 # A new file or folder at the top level does not get into the package.
 changes=$(printf '%s' "$status" | sed '\|^?? [^/]*/\?"\?$|d')

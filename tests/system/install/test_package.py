@@ -268,3 +268,17 @@ def test_an_archive_goes_by_its_changelog_even_inside_a_repository(sources):
     unpack = "git archive --prefix=archive/ HEAD | tar -x; cd archive"
     assert re.fullmatch(r"1\.0\.0~git20270115\.\d{6}", version_after(sources, unpack))
     assert version_after(sources, f"rm -r archive; {RELEASE}; {COMMIT}; {unpack}") == "1.0.0"
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        "mkdir bin; for tool in awk date sed; do ln -s /usr/bin/$tool bin; done; PATH=$PWD/bin",
+        "export GIT_TEST_ASSUME_DIFFERENT_OWNER=1",
+    ],
+    ids=["git is missing", "another user owns the clone"],
+)
+@pytest.mark.parametrize(("heading", "sign"), [(":", "~"), (RELEASE, "+")])
+def test_a_clone_that_git_cannot_read_gets_a_version(sources, fault, heading, sign):
+    version = version_after(sources, f"{heading}; {COMMIT}; {fault}")
+    assert re.fullmatch(rf"1\.0\.0[{sign}]git\d{{8}}\.\d{{6}}", version)
