@@ -2,6 +2,8 @@
 
 from contextlib import closing
 
+from harness import rescue
+from harness.archives import Archive
 from harness.client import expect
 from harness.restoring import back_up
 from harness.settings import PATIENT
@@ -11,12 +13,16 @@ SETTINGS = {"raft": {"snapshotLogSize": "16KiB"}, "limits": PATIENT}
 BATCH = 500
 
 
+def write_large(node, count):
+    with closing(node.root()) as root:
+        for number in range(count):
+            expect(root.set(f"large{number}", "x" * (1 << 19)), 200)
+
+
 def fill(cluster):
     """Gives each node a snapshot of 4 MiB and no log after it. Returns the records that make the
     next one due: one for each KiB."""
-    with closing(cluster.wait_leader().root()) as root:
-        for number in range(8):
-            expect(root.set(f"large{number}", "x" * (1 << 19)), 200)
+    write_large(cluster.wait_leader(), 8)
     cluster.wait_equal()
     for node in cluster.nodes:
         back_up(node)
@@ -47,6 +53,13 @@ def wait_for_snapshot_after(node, index):
     return until(find, f"{node.id} has made a snapshot after {index}", 60)
 
 
+def make_early_snapshot(leader, nodes, due, value=""):
+    """Returns the lowest of the indexes at which these nodes have made it."""
+    index = update(leader, 0)
+    update(leader, due + 2 * BATCH, value)
+    return min(wait_for_snapshot_after(node, index) for node in nodes)
+
+
 def test_records_count_across_restarts_and_on_followers(make_three):
     three = make_three(**SETTINGS)
     due = fill(three)
@@ -63,6 +76,18 @@ def test_records_count_across_restarts_and_on_followers(make_three):
         assert wait_for_snapshot_after(node, first) > before_due
 
 
+def test_the_count_begins_again_with_each_snapshot(make_cluster):
+    """Otherwise each snapshotLogSize of log would cost a copy of all data."""
+    cluster = make_cluster(**SETTINGS).start()
+    node, due = cluster.nodes[0], fill(cluster)
+    first = update(node, 0)
+    update(node, due * 5 // 4)
+    early = wait_for_snapshot_after(node, first)
+    before_due = update(node, due // 2)
+    update(node, due // 2)
+    assert wait_for_snapshot_after(node, early) > before_due
+
+
 def test_an_absent_member_has_as_much_log_as_without_them(make_three):
     three = make_three(**SETTINGS)
     due = fill(three)
@@ -71,13 +96,8 @@ def test_an_absent_member_has_as_much_log_as_without_them(make_three):
     missed = update(leader, 0)
     assert absent.stop() == 0
 
-    def make_early_snapshot(value):
-        index = update(leader, 0)
-        update(leader, due + 2 * BATCH, value)
-        return min(wait_for_snapshot_after(node, index) for node in (leader, other))
-
     for _ in range(4):
-        last = make_early_snapshot("")
+        last = make_early_snapshot(leader, (leader, other), due)
     for node in leader, other:  # either may lead when the member returns
         assert all(int(cut.fields["index"]) <= missed for cut in node.log.so_far("log_cut"))
     absent.start()
@@ -85,5 +105,33 @@ def test_an_absent_member_has_as_much_log_as_without_them(make_three):
     assert absent.log.lacks("snapshot_received")
 
     for _ in range(3):  # more than half of the data in all
-        make_early_snapshot("x" * 200)
+        make_early_snapshot(leader, (leader, other), due, "x" * 200)
     until(lambda: int(leader.log.so_far("log_cut")[-1].fields["index"]) > last, "the log is cut")
+
+
+def test_archive_and_history_have_no_gap(make_cluster, tmp_path):
+    cluster = make_cluster(**SETTINGS, **rescue.HISTORY).start()
+    rescue.wait_history(cluster)
+    node, due, archive = cluster.nodes[0], fill(cluster), Archive(cluster, tmp_path)
+    point = update(node, BATCH, "past") + 1
+    write_large(node, 7)  # the log loses only whole segments, and the first is now nearly full
+    archive.catch_up()
+    assert node.stop() == 0  # so it forgets the archiver, as it would after a minute
+    node.start()
+    write_large(node, 1)
+    for _ in range(4):
+        missed = make_early_snapshot(node, [node], due)
+    with archive.following():
+        archive.wait_index(missed)
+        for _ in range(3):
+            last = make_early_snapshot(node, [node], due, "x" * 200)
+        archive.wait_index(last)
+    ranges, warnings = archive.verify()
+    assert (len(archive.backups()), len(ranges), warnings) == (1, 1, "")
+
+    until(lambda: int(node.log.so_far("log_cut")[-1].fields["index"]) > missed, "the log is cut")
+    with (
+        rescue.rescue_node(cluster, node.data, point) as past,
+        closing(past.nodes[0].root()) as root,
+    ):
+        assert expect(root.get("k1"), 200).data == "past"
