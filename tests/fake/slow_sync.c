@@ -2,16 +2,24 @@
  *
  * Each fsync and fdatasync first waits for the milliseconds in INSI_TEST_SYNC_MS, however much
  * there is to write. Network volumes behave like that.
+ *
+ * Each read of a fetch (shm/map/map_fetch.h) waits for those in INSI_TEST_FETCH_MS.
  */
 #include <stdlib.h>
 #include <sys/syscall.h>
+#include <sys/uio.h>
 #include <unistd.h>
+
+static void slow_down(const char *variable)
+{
+    const char *ms = getenv(variable);
+    if (ms != NULL)
+        usleep((useconds_t)strtoul(ms, NULL, 10) * 1000);
+}
 
 static int slow_sync(long call, int fd)
 {
-    const char *ms = getenv("INSI_TEST_SYNC_MS");
-    if (ms != NULL)
-        usleep((useconds_t)strtoul(ms, NULL, 10) * 1000);
+    slow_down("INSI_TEST_SYNC_MS");
     return (int)syscall(call, fd);
 }
 
@@ -24,4 +32,11 @@ int fsync(int fd)
 int fdatasync(int fd)
 {
     return slow_sync(SYS_fdatasync, fd);
+}
+
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): the system's is __fp */
+ssize_t preadv2(int fd, const struct iovec *parts, int count, off_t at, int flags)
+{
+    slow_down("INSI_TEST_FETCH_MS");
+    return syscall(SYS_preadv2, fd, parts, count, at, 0L, flags);
 }

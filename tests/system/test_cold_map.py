@@ -6,12 +6,13 @@ import json
 import os
 import signal
 import socket
+import time
 from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
 
-from harness import maps
+from harness import disk, maps
 from harness.client import BASE, expect
 from harness.settings import PATIENT
 
@@ -68,8 +69,8 @@ def fetching(node, worker, kind):
 
 @pytest.fixture
 def make_cold(make_cluster, real_disk):
-    def make(*kinds):
-        cluster = make_cluster(storage=maps.NEVER_IN_MEMORY, limits=PATIENT)
+    def make(*kinds, limits=PATIENT):
+        cluster = make_cluster(storage=maps.NEVER_IN_MEMORY, limits=limits)
         node = cluster.start().nodes[0]
         with closing(node.root()) as root:
             for kind in "first", *kinds:
@@ -178,3 +179,23 @@ def test_entries_without_keys_to_fetch_still_share_commits(make_cold):
         before = maps.commits_at(path)
         pipeline(root, calls)
         assert 0 < maps.commits_at(path) - before < len(calls) / 4
+
+
+@pytest.mark.long
+@pytest.mark.watchdog
+def test_storage_is_not_taken_for_hung_during_a_long_fetch(make_cold):
+    try:
+        slow = disk.preload("slow_sync") | {"INSI_TEST_FETCH_MS": "60"}
+    except disk.Unavailable as reason:
+        pytest.skip(str(reason))
+    node = make_cold(limits={"requestTimeout": "60s"})
+    assert node.stop() == 0
+    node.start(environment=slow)
+    drop_from_cache(node)
+    with closing(node.root(90)) as root:
+        expect(root.batchset((key, "") for key in names("first")[:4]), 200)
+        began = time.monotonic()
+        expect(root.batchset((key, "new") for key in names("first")), 200)
+        seconds = time.monotonic() - began
+    assert node.log.lacks("child_hung")
+    assert seconds > 7, "the fetch must outlast a heartbeat"
