@@ -268,6 +268,27 @@ def test_nodes_in_one_cgroup_store_more_than_its_memory(make_cluster, request, c
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
+def test_auto_keeps_the_map_within_a_third_of_the_cgroup(make_cluster, request):
+    options = {"storage": {"maxMemory": "auto"}, "raft": {"snapshotLogSize": "2GiB"}}
+    cluster = make_cluster(limits=PATIENT, **options, **SMALL)
+    if shutil.disk_usage(cluster.scratch.tmpfs).free < 2048 * MIB:
+        pytest.skip("needs 2 GiB of tmpfs")
+    try:
+        memory = Memory(f"insi-test-{os.getpid()}", 3 * 1050)
+    except Unavailable as reason:
+        pytest.skip(f"needs a memory cgroup of its own (root): {reason}")
+    node = cluster.nodes[0]
+    request.addfinalizer(memory.close)
+    request.addfinalizer(node.clean_up)
+    node.prefix = memory.enter
+    cluster.start()
+    write(node, range(830))  # more than three quarters of that third
+    moved = node.log.wait_for("map_moved_to_disk", timeout=300)
+    assert moved.fields["reason"] == "storage.maxMemory is nearly reached"
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
 def test_a_fast_upload_that_drives_the_maps_out_fails_no_request(make_cluster):
     """With the default bound, one wait for the rest of the copy would outlast a request."""
     cluster = make_cluster(3).start()
