@@ -29,7 +29,6 @@ import contextlib
 import functools
 import itertools
 import json
-import re
 import statistics
 import subprocess
 import sys
@@ -44,7 +43,7 @@ from servers import Etcd, JetStream, redis, version
 from transactions import take_turns
 
 from bench import Table, add_against, clusters_of
-from harness import binaries
+from harness import binaries, processes
 from harness.client import expect
 
 VALUE = "x" * 64
@@ -91,8 +90,8 @@ class Run:
             stdout=subprocess.PIPE,
         ) as process:
             while process.returncode is None:
-                status = Path(f"/proc/{process.pid}/status").read_text()
-                self.memory += [int(kib) / 1024 for kib in re.findall(r"RssAnon:\s+(\d+)", status)]
+                if mib := processes.anonymous_mib(process.pid):
+                    self.memory.append(mib)
                 with contextlib.suppress(subprocess.TimeoutExpired):
                     output, _ = process.communicate(timeout=0.05)
         if process.returncode != 0:

@@ -13,7 +13,6 @@ import argparse
 import contextlib
 import json
 import os
-import re
 import statistics
 import subprocess
 import sys
@@ -81,15 +80,10 @@ class Program:
         self.client.close()
 
 
-def private_mib(pid):
-    status = Path(f"/proc/{pid}/status").read_text()
-    return sum(int(kib) for kib in re.findall(r"RssAnon:\s+(\d+)", status)) / 1024
-
-
 def memory_of(cluster, disks, programs):
-    memory = {program.name: private_mib(program.process.pid) for program in programs}
+    memory = {program.name: processes.anonymous_mib(program.process.pid) for program in programs}
     for node, disk in zip(cluster.nodes, disks, strict=True):
-        memory[node.id] = sum(private_mib(process.pid) for process in node.all_processes())
+        memory[node.id] = sum(processes.anonymous_mib(one.pid) for one in node.all_processes())
         memory[f"{node.id} tmpfs"] = (disk.size() - disk.free()) / MIB
     return memory
 

@@ -2,15 +2,13 @@
 
 import itertools
 import json
-import re
 import signal
 import struct
 from contextlib import closing, suppress
-from pathlib import Path
 
 import pytest
 
-from harness import binaries, http2, metrics
+from harness import binaries, http2, metrics, processes
 from harness.certificates import Authority
 from harness.client import BASE, expect
 from harness.cluster import Cluster
@@ -141,8 +139,7 @@ def client(peer):
 
 
 def gateway_mib(node):
-    status = Path(f"/proc/{node.worker('gateway').pid}/status").read_text()
-    return int(re.search(r"RssAnon:\s+(\d+)", status)[1]) >> 10
+    return processes.anonymous_mib(node.worker("gateway").pid)
 
 
 # ---- clients

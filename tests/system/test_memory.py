@@ -3,18 +3,16 @@ nothing."""
 
 import itertools
 import os
-import re
 import resource
 import signal
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
-from harness import binaries
+from harness import binaries, processes
 from harness.cache_load import CacheLoad
 from harness.client import expect
 from harness.disk import Unavailable
@@ -139,10 +137,10 @@ def test_a_write_after_a_pause_is_answered_before_memory_is_measured(
 
 @pytest.mark.skipif(binaries.sanitized(), reason="sanitized programs have another malloc")
 def test_raft_returns_the_memory_of_a_burst_while_a_few_writes_continue(cluster, node):
-    token, status = cluster.create_key("tenant"), Path(f"/proc/{node.worker('raft').pid}/status")
+    token, raft = cluster.create_key("tenant"), node.worker("raft")
 
     def raft_mib():
-        return int(re.search(r"RssAnon:\s+(\d+)", status.read_text())[1]) >> 10
+        return processes.anonymous_mib(raft.pid)
 
     def write(value):
         with closing(node.client(token)) as client:

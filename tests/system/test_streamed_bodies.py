@@ -2,17 +2,15 @@
 
 import json
 import os
-import re
 import signal
 import struct
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
-from pathlib import Path
 
 import pytest
 
-from harness import binaries, http2
+from harness import binaries, http2, processes
 from harness.certificates import Authority
 from harness.client import BASE, expect
 from harness.raw import Raw, request
@@ -176,7 +174,7 @@ def test_all_uploads_together_take_little_memory(make_cluster, tmp_path, version
     would leave the node no processor."""
     cluster = make_cluster(tls=Authority(tmp_path / "ca").sign(), gateway={"processes": 1}).start()
     node, token = cluster.nodes[0], cluster.create_key("tenant")
-    status, sizes = Path(f"/proc/{node.worker('gateway').pid}/status"), []
+    gateway, sizes = node.worker("gateway"), []
     seconds = 150  # the uploads share the node, so each lasts as long as all together
     content = LARGE[: mib << 20]
 
@@ -187,7 +185,7 @@ def test_all_uploads_together_take_little_memory(make_cluster, tmp_path, version
             return client.blob("PUT", "k", content).body
 
     def measure():
-        sizes.append(int(re.search(r"RssAnon:\s+(\d+)", status.read_text())[1]) >> 10)
+        sizes.append(processes.anonymous_mib(gateway.pid))
         return all(answer.done() for answer in answers)
 
     with ThreadPoolExecutor(64) as pool:

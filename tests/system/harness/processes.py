@@ -119,6 +119,12 @@ def private_kib(pid):
     return total
 
 
+def anonymous_mib(pid):
+    """Resident memory without files and shared mappings; 0 for a zombie."""
+    with open(f"/proc/{pid}/status", encoding="utf-8") as file:
+        return sum(int(line.split()[1]) for line in file if line.startswith("RssAnon:")) / 1024
+
+
 def catches(pid, number):
     """Whether the process has a handler for this signal."""
     with open(f"/proc/{pid}/status", encoding="utf-8") as file:
