@@ -27,7 +27,7 @@ struct archive_chores {
 };
 
 /* Call it once the store is open, with the valid text of --keep. Warns if that may be meant as
- * months. If the archive then has a long past to lose, it raises keep_ms so that nothing expires. */
+ * months. If the archive then has a long past to lose, it raises keep_ms: nothing expires. */
 void archive_chores_check_keep(struct archive_chores *chores, const char *keep);
 /* Call it after each response of the cluster, with its date. Returns whether work remains. */
 bool archive_chores_turn(struct archive_chores *chores, uint64_t date_ms);
