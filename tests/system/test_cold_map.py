@@ -198,4 +198,4 @@ def test_storage_is_not_taken_for_hung_during_a_long_fetch(make_cold):
         expect(root.batchset((key, "new") for key in names("first")), 200)
         seconds = time.monotonic() - began
     assert node.log.lacks("child_hung")
-    assert seconds > 7, "the fetch must outlast a heartbeat"
+    assert seconds > 7, "the fetch was too short to test the watchdog"
