@@ -355,6 +355,7 @@ soak:
 	$(call suites,soak-files soak-programs)
 soak-files: MINUTES = 30
 soak-files: all
+	$(call install_missing,wrk,wrk)
 	$(Q)$(SUITE) command $@ /usr/bin/python3 tests/soak/soak.py --minutes $(MINUTES) \
 	    --seed $(or $(SEED),$$(date +%s)) $(SOAK_ARGS)
 soak-programs: MINUTES = 25
