@@ -387,9 +387,13 @@ static void peer_in_handshake(struct inbound *in)
         loop_watch_write(in->peers->loop, in->socket.fd, in->socket.wants_write);
         return;
     }
-    if (error != 0) {
+    if (error == E_DENIED) {
         peer_tls_reason(in->socket.session, reason);
         peer_in_fault(in, PEER_FAULT_TLS, reason);
+        return;
+    }
+    if (error != 0) {
+        peer_in_close(in);
         return;
     }
     loop_watch_write(in->peers->loop, in->socket.fd, false);

@@ -156,6 +156,12 @@ void peer_out_flush(struct peer *peer)
         peer_out_watch(peer);
 }
 
+static void peer_out_on_end(struct peer *peer, int error)
+{
+    peer_out_hang_up(peer,
+                     error == E_CLOSED ? "it closed the connection" : "the connection was lost");
+}
+
 /* One of the two ends broke the protocol. */
 static void peer_out_fault(struct peer *peer, enum peer_fault fault, const char *detail)
 {
@@ -502,8 +508,7 @@ static void peer_out_read(struct peer *peer)
         return;
     }
     if (error != 0) {
-        peer_out_hang_up(peer, error == E_CLOSED ? "it closed the connection"
-                                                 : "the connection was lost");
+        peer_out_on_end(peer, error);
         return;
     }
     if (done == 0)
@@ -527,9 +532,13 @@ static void peer_out_handshake(struct peer *peer)
         peer_out_watch(peer);
         return;
     }
-    if (error != 0) {
+    if (error == E_DENIED) {
         peer_tls_reason(out->socket.session, reason);
         peer_out_fault(peer, PEER_FAULT_TLS, reason);
+        return;
+    }
+    if (error != 0) {
+        peer_out_on_end(peer, error);
         return;
     }
     (void)peer_address_split(out->address, host, port);

@@ -101,7 +101,10 @@ int peer_socket_handshake(struct peer_socket *socket)
         socket->in_handshake = false;
         return 0;
     }
-    return peer_socket_verdict(socket, returned) == 0 ? E_BUSY : E_DENIED;
+    if (SSL_get_error(socket->session, returned) == SSL_ERROR_SSL)
+        return E_DENIED;
+    int error = peer_socket_verdict(socket, returned);
+    return error != 0 ? error : E_BUSY;
 }
 
 int peer_socket_read(struct peer_socket *socket, void *out, size_t capacity, size_t *done)

@@ -32,7 +32,7 @@ void peer_tls_reason(SSL *session, char out[PEER_TLS_REASON_BYTES])
     else if (reason && peer_tls_is_refused())
         snprintf(out, PEER_TLS_REASON_BYTES, "it refused the connection: %s", reason);
     else
-        snprintf(out, PEER_TLS_REASON_BYTES, "%s", reason ? reason : "the connection ended");
+        snprintf(out, PEER_TLS_REASON_BYTES, "%s", reason ? reason : "the handshake failed");
     ERR_clear_error();
 }
 
@@ -53,6 +53,8 @@ static int peer_tls_fill(SSL_CTX *context, const struct tls_files *files)
     CHECK(SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) == 1);
     SSL_CTX_set_options(context,
                         SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_NO_TICKET);
+    /* A peer that hangs up has refused nothing. Frames have a length, so none is cut unnoticed. */
+    SSL_CTX_set_options(context, SSL_OP_IGNORE_UNEXPECTED_EOF);
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     CHECK(SSL_CTX_set_num_tickets(context, 0) == 1);
     SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |

@@ -64,6 +64,18 @@ void cable_lead_to(struct cable *cable, unsigned port)
     cr_assert_eq(connect(cable->dialed, (struct sockaddr *)&to, sizeof(to)), 0);
 }
 
+void cable_cut(struct cable *cable, bool resets)
+{
+    const struct linger linger = {.l_onoff = resets};
+    cable_take(cable); /* unread bytes would cause a reset */
+    setsockopt(cable->dialer, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger));
+    setsockopt(cable->dialed, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger));
+    cable_close(&cable->dialer);
+    cable_close(&cable->dialed);
+    buf_clear(&cable->to);
+    buf_clear(&cable->from);
+}
+
 static void cable_take_from(int fd, struct buf *out)
 {
     while (fd >= 0 && out->len < out->max) {

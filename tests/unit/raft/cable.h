@@ -15,6 +15,8 @@ void cable_fini(struct cable *cable);
 /* Waits for the node that dials, and connects it to this port once a node listens there. */
 void cable_accept(struct cable *cable);
 void cable_lead_to(struct cable *cable, unsigned port);
+/* Ends the connection at both ends, with a reset or in order. The cable can accept another one. */
+void cable_cut(struct cable *cable, bool resets);
 
 /* Takes what either end has sent. */
 void cable_take(struct cable *cable);

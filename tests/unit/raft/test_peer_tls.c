@@ -78,6 +78,58 @@ Test(tls_pieces, a_handshake_in_single_bytes_opens_the_connection)
         cr_assert_eq(node_faults(1, (enum peer_fault)fault), 0);
 }
 
+/* The handshake has three flights, and the second one goes to the dialer. Passes this many halves
+ * of them, and waits for the next flight. */
+static void pieces_pass_halves(unsigned halves)
+{
+    for (unsigned flight = 0; flight <= halves / 2; flight++) {
+        const struct buf *waiting = flight == 1 ? &cable.from : &cable.to;
+        NODES_WAIT((cable_take(&cable), waiting->len > 0));
+        size_t bytes = flight < halves / 2 ? waiting->len : halves % 2 * waiting->len / 2;
+        (flight == 1 ? cable_pass_from : cable_pass_to)(&cable, bytes);
+    }
+}
+
+/* A node hangs up when it stops or dials again, and so does a proxy in front of a dead node. */
+static void pieces_cut_handshakes(bool resets)
+{
+    pieces_open();
+    for (unsigned halves = 0; halves < 6; halves++) {
+        pieces_pass_halves(halves);
+        cable_cut(&cable, resets);
+        cable_accept(&cable);
+        cable_lead_to(&cable, nodes.list[1].port);
+    }
+    NODES_WAIT((pieces_pass(SIZE_MAX), pieces_is_open()));
+    for (unsigned i = 0; i < 2; i++) {
+        cr_expect_eq(node_faults(i, PEER_FAULT_TLS), 0, "node%u", i);
+        cr_expect_not(peers_are_refused(nodes.list[i].peers), "node%u", i);
+    }
+}
+
+Test(tls_pieces, a_close_during_the_handshake_is_no_refusal)
+{
+    pieces_cut_handshakes(false);
+}
+
+Test(tls_pieces, a_reset_during_the_handshake_is_no_refusal)
+{
+    pieces_cut_handshakes(true);
+}
+
+Test(tls_pieces, a_peer_without_tls_is_refused_by_either_end)
+{
+    uint8_t greeting[PEER_GREETING_BYTES];
+    peer_encode_greeting(greeting, (uint8_t[PEER_NONCE_BYTES]){0}, 0);
+    pieces_open();
+    stranger_send(cable.dialer, greeting, sizeof(greeting));
+    stranger_send(cable.dialed, greeting, sizeof(greeting));
+    for (unsigned i = 0; i < 2; i++) {
+        NODES_WAIT(node_faults(i, PEER_FAULT_TLS) == 1);
+        cr_expect(peers_are_refused(nodes.list[i].peers), "node%u", i);
+    }
+}
+
 Test(tls_pieces, a_record_may_be_split_anywhere)
 {
     pieces_open();
