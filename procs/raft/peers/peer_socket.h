@@ -27,7 +27,7 @@ int peer_socket_dialed(struct peer_socket *socket);
 void peer_socket_adopt(struct peer_socket *socket, int fd);        /* an accepted connection */
 void peer_socket_secure(struct peer_socket *socket, SSL *session); /* takes ownership */
 /* Continues the handshake. 0: it is complete. E_BUSY: not yet. E_DENIED: one end refused the other;
- * see peer_tls_reason. E_CLOSED, E_IO: the connection ended without a refusal. */
+ * see peer_tls_reason. E_CLOSED, E_IO: the connection ended before any refusal was read. */
 int peer_socket_handshake(struct peer_socket *socket);
 
 /* 0 with *done bytes; 0 bytes if it would block. E_CLOSED, E_IO: the connection is over. */
