@@ -47,14 +47,20 @@ def stop_by_ctl(cluster, node):
 @pytest.mark.varied
 @pytest.mark.timing
 @pytest.mark.parametrize(
-    "stop, election",
-    [(stop_by_ctl, 1), (stop_by_signal, 1), (stop_by_signal, 2)],
+    "stop, election, pause",
+    [(stop_by_ctl, 1, 0), (stop_by_signal, 1, 0), (stop_by_signal, 2, 1.5)],
     ids=["ctl", "signal", "busy"],
 )
-def test_a_rolling_restart_of_all_nodes_fails_no_request(three, stop, election, record_property):
+def test_a_rolling_restart_of_all_nodes_fails_no_request(
+    three, stop, election, pause, record_property
+):
+    """A restarted node cannot lead for an election timeout, and a leader that stops waits only
+    1.3 s for it (handover.h). So a longer timeout needs a pause before the leader's turn."""
     with Workload(three, hopping=True) as work:
         leader = three.wait_leader()
         for node in [*three.followers(leader), leader]:
+            if node is leader:
+                time.sleep(pause)
             begun = time.monotonic()
             stop(three, node)
             work.wait_progress()
