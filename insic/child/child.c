@@ -569,6 +569,13 @@ void child_split(void)
     child_become_keeper();
 }
 
+void *child_share(size_t bytes)
+{
+    void *memory = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    CHECK(memory != MAP_FAILED);
+    return memory;
+}
+
 void child_split_pool(unsigned keepers)
 {
     struct child_list *list = &child_self.keepers;

@@ -64,6 +64,9 @@ void child_split(void);
  * exits with the first status of a keeper that is not 0, or with 1 if a keeper was killed. */
 void child_split_pool(unsigned keepers);
 
+/* Zeroed memory that the keepers of a later pool share. It lasts until insic ends. */
+void *child_share(size_t bytes);
+
 /* Whether this keeper of a pool is to start no more commands. Any thread may call it. */
 bool child_is_stopping(void);
 
