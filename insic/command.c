@@ -344,7 +344,7 @@ const struct insic_command command_table[] = {
      "A batch keeps its first 10,000 failures. The list shortens values and errors.",
      .run = command_queue_batch_failures},
     {"work", "<queue> [--jobs 1] [--job-timeout 5m] [--burst] [--newline] -- <command>...", TOKEN,
-     "run a command for each job of a queue\n"
+     "run a command, or call a route, for each job of a queue\n"
      "The command finds the value on its stdin, and the rest in $INSI_QUEUE, $INSI_JOB,\n"
      "$INSI_ATTEMPT, $INSI_BATCH and $INSI_HEADERS, which is JSON.\n"
      "insic extends the lease, and acknowledges the job if the exit status is 0.\n"
@@ -358,8 +358,19 @@ const struct insic_command command_table[] = {
      "those that wait for another attempt. insic reports how many jobs stay. It waits for jobs\n"
      "that only a rate limit holds back.\n"
      "--consumer NAME: replaces host and process in the name that 'queue items' "
-     "shows.\n" NEWLINE_HELP,
-     .run = command_work, .more_flags = "[--consumer NAME]"},
+     "shows.\n" NEWLINE_HELP "\n"
+     "\n"
+     "--post URL: in place of a command, send each job as JSON to a route of a web application.\n"
+     "The route must check for 'Authorization: Bearer $INSI_POST_SECRET' (16 characters or more).\n"
+     "Jobs wait until it answers {\"probe\":true} with {\"outcome\":\"ready\"}. A status alone\n"
+     "acknowledges nothing. The route answers a job with a 2xx and one of these:\n"
+     "  {\"outcome\":\"done\",\"do\":[...]}               acknowledge it, and commit any calls\n"
+     "  {\"outcome\":\"retry\",\"error\":\"...\",\"delay\":5} fail this attempt\n"
+     "  {\"outcome\":\"postpone\",\"delay\":60}           return it without using an attempt\n"
+     "  {\"outcome\":\"fail\",\"error\":\"...\"}            make it a dead letter\n"
+     "--post-header LINE: add a header, such as 'X-Forwarded-Proto: https'.",
+     .run = command_work, .instead = "--post",
+     .more_flags = "[--consumer NAME] [--post URL] [--post-header LINE]..."},
     {"publish", "<topic> <data> [--json]", TOKEN,
      "send an event to the subscribers of a topic\n"
      "The data is a string, or any JSON value with --json.\n"

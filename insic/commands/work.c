@@ -8,6 +8,7 @@
 #include "insic/command.h"
 #include "insic/text/print.h"
 #include "insic/work/exec.h"
+#include "insic/work/post.h"
 
 #define WORK_SLOTS_MAX 1000
 #define WORK_LABEL_BYTES (WORK_NAME_BYTES - 9) /* a colon and eight hex digits follow */
@@ -46,17 +47,37 @@ static int work_take_consumer(const struct arguments *arguments, char out[WORK_N
     return 0;
 }
 
+static int work_check_delivery(const struct arguments *arguments)
+{
+    const bool posts = arguments_flag(arguments, "--post") != NULL;
+    const char *problem = NULL;
+    if (posts && arguments_refuse_flags(arguments, "work", 0, arguments->count) != 0)
+        return E_USAGE;
+    if (posts && arguments->count > 1)
+        problem = "--post takes one queue, and no command; quote the line of a --post-header";
+    else if (posts && arguments_flag(arguments, "--newline"))
+        problem = "--newline needs a command, and not --post";
+    else if (!posts && arguments_flag(arguments, "--post-header"))
+        problem = "--post-header needs --post";
+    else if (!posts && arguments->plain_from > 1 && strstr(arguments->list[1], "://"))
+        problem = "put --post before the URL";
+    else
+        return posts ? 0 : arguments_check_command(arguments, "work");
+    print_error("Error", "%s", problem);
+    return E_USAGE;
+}
+
 int command_work(struct client *client, struct arguments *arguments)
 {
     struct work work = {.client = client,
                         .queue = arguments->list[0],
                         .job_timeout = arguments_flag(arguments, "--job-timeout"),
                         .is_burst = arguments_flag(arguments, "--burst")};
-    if (arguments_check_command(arguments, "work") != 0 ||
-        work_take_slots(arguments, &work.slots) != 0 ||
+    if (work_check_delivery(arguments) != 0 || work_take_slots(arguments, &work.slots) != 0 ||
         work_take_consumer(arguments, work.consumer) != 0 ||
         arguments_flag_duration(arguments, "--job-timeout", 1, INT64_MAX,
                                 "above 0 such as 30s or 5m", &work.job_timeout_ms) != 0)
         return E_USAGE;
-    return exec_serve(&work, arguments);
+    return arguments_flag(arguments, "--post") ? post_serve(&work, arguments)
+                                               : exec_serve(&work, arguments);
 }

@@ -88,6 +88,7 @@ struct call {
     bool is_urgent;   /* the caller soon tries again, so the call waits for nothing but responses */
     bool is_read;     /* it has a body, but any server may get it again without harm */
     bool needs_strict; /* skip older servers, which would ignore a part of it */
+    bool is_strict;    /* a server must refuse the fields of `text` that it does not know */
     bool is_lenient;   /* a server may ignore the fields of `body` that it does not know */
     bool is_by_user;   /* the user wrote the text, so report a field that the server ignores */
     bool is_leased;    /* a pop with a lease, which takes an idempotency key */

@@ -441,8 +441,8 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
         .token = call->token ? call->token : client->token,
         .method = call->method,
         .header = call->header,
-        .is_strict = (call->body != NULL && !call->is_lenient) || call->is_by_user ||
-                     call->needs_strict || (call->upload && call->level > 0),
+        .is_strict = (call->body != NULL && !call->is_lenient) || call->is_strict ||
+                     call->is_by_user || call->needs_strict || (call->upload && call->level > 0),
         .body = failover->uses_checks ? &failover->checks->body : failover->body,
         .upload = call->upload,
         .key = client->has_keys && failover->key[0] ? failover->key : NULL,

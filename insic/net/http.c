@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -70,11 +71,32 @@ static void http_close_handles(struct insic_http *http)
     http->multi = NULL;
 }
 
+/* The tarball's libcurl knows only Debian's file of CAs, and fails if that is missing. Without any
+ * such file (NULL), it still finds CAs by their hashes in /etc/ssl/certs. */
+static const char *http_find_system_cas(void)
+{
+    static const char *const places[] = {
+        "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", /* Red Hat */
+        "/etc/ssl/ca-bundle.pem",                            /* SUSE */
+        "/etc/ssl/cert.pem",                                 /* Alpine, Arch */
+        NULL};
+    const char *built_in = curl_version_info(CURLVERSION_NOW)->cainfo, *const *place = places;
+    if (!built_in || access(built_in, R_OK) == 0)
+        return built_in;
+    while (*place && access(*place, R_OK) != 0)
+        place++;
+    return *place;
+}
+
 struct insic_http *http_new(const struct http_options *options)
 {
     struct insic_http *http = mem_alloc(sizeof(*http));
     CHECK(curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK);
     http->options = *options;
+    if (!options->ca)
+        http->options.ca = http_find_system_cas();
+    if (options->answer_bytes_max == 0)
+        http->options.answer_bytes_max = HTTP_ANSWER_BYTES_MAX;
     http->easy = curl_easy_init();
     CHECK(http->easy);
     return http;
@@ -106,40 +128,42 @@ static size_t http_on_body(char *data, size_t size, size_t count, void *arg)
 #define HTTP_SET(http, option, value)                                                              \
     CHECK(curl_easy_setopt((http)->easy, (option), (value)) == CURLE_OK)
 
-/* The tarball's libcurl knows only Debian's file of CAs, and fails if that is missing. Without any
- * such file, it still finds CAs by their hashes in /etc/ssl/certs. */
-static void http_set_system_cas(struct insic_http *http)
-{
-    static const char *const places[] = {
-        "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", /* Red Hat */
-        "/etc/ssl/ca-bundle.pem",                            /* SUSE */
-        "/etc/ssl/cert.pem",                                 /* Alpine, Arch */
-        NULL};
-    const char *built_in = curl_version_info(CURLVERSION_NOW)->cainfo, *const *place = places;
-    if (!built_in || access(built_in, R_OK) == 0)
-        return;
-    while (*place && access(*place, R_OK) != 0)
-        place++;
-    HTTP_SET(http, CURLOPT_CAINFO, *place);
-}
-
 static void http_set_tls(struct insic_http *http)
 {
     if (http->options.skip_verify) {
         HTTP_SET(http, CURLOPT_SSL_VERIFYPEER, 0L);
         HTTP_SET(http, CURLOPT_SSL_VERIFYHOST, 0L);
     }
-    if (http->options.ca)
-        HTTP_SET(http, CURLOPT_CAINFO, http->options.ca);
-    else
-        http_set_system_cas(http);
-    if (http->options.ca_only)
+    HTTP_SET(http, CURLOPT_CAINFO, http->options.ca);
+    /* Parsing the system's CAs takes about 100 ms, and libcurl keeps them only without a folder. */
+    const bool keeps_cas = http->options.connects_each_time && http->options.ca;
+    if (http->options.ca_only || keeps_cas)
         HTTP_SET(http, CURLOPT_CAPATH, NULL);
+    if (keeps_cas)
+        return;
     /* Each connection checks its server against the present file of CAs, which may be replaced. */
     HTTP_SET(http, CURLOPT_SSL_SESSIONID_CACHE, 0L);
 #if LIBCURL_VERSION_NUM >= 0x075700 /* 7.87 */
     HTTP_SET(http, CURLOPT_CA_CACHE_TIMEOUT, 0L);
 #endif
+}
+
+static void http_set_keepalive(struct insic_http *http)
+{
+    HTTP_SET(http, CURLOPT_TCP_KEEPALIVE, 1L);
+    HTTP_SET(http, CURLOPT_TCP_KEEPIDLE, HTTP_KEEPALIVE_IDLE_S);
+    HTTP_SET(http, CURLOPT_TCP_KEEPINTVL, HTTP_KEEPALIVE_PROBE_S);
+}
+
+/* Makes close reset the connection. Otherwise its port may stay in TIME_WAIT for a minute, and 500
+ * requests a second use up all local ports. */
+static int http_on_socket(void *arg, curl_socket_t fd, curlsocktype purpose)
+{
+    const struct linger linger = {.l_onoff = 1, .l_linger = 0};
+    (void)arg;
+    (void)purpose;
+    (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger));
+    return CURL_SOCKOPT_OK;
 }
 
 /* Sets the options that all requests share. */
@@ -218,6 +242,8 @@ static struct curl_slist *http_headers(const struct http_request *request,
         headers = http_append(headers, "Prefer: handling=strict");
     if (request->header)
         headers = http_append(headers, request->header);
+    for (size_t i = 0; i < json_array_size(request->headers); i++)
+        headers = http_append(headers, json_string_value(json_array_get(request->headers, i)));
     if (request->last_event_id)
         headers = http_append_named(headers, "Last-Event-ID", request->last_event_id);
     return headers;
@@ -231,9 +257,11 @@ static void http_explain(struct insic_http *http, CURLcode code, struct http_ans
     CHECK(curl_easy_getinfo(http->easy, CURLINFO_REQUEST_SIZE, &sent) == CURLE_OK);
     answer->sent |= sent > 0;
     answer->is_down = code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_CONNECT;
+    answer->is_untrusted = code == CURLE_PEER_FAILED_VERIFICATION;
+    answer->is_malformed = code == CURLE_WEIRD_SERVER_REPLY || code == CURLE_UNSUPPORTED_PROTOCOL;
     if (code == CURLE_WRITE_ERROR)
-        snprintf(answer->problem, sizeof(answer->problem), "the response is larger than %llu MiB",
-                 HTTP_ANSWER_BYTES_MAX >> 20);
+        snprintf(answer->problem, sizeof(answer->problem), "the response is larger than %zu MiB",
+                 http->options.answer_bytes_max >> 20);
     else
         snprintf(answer->problem, sizeof(answer->problem), "%.*s", (int)strcspn(text, "\r\n"),
                  text);
@@ -245,8 +273,9 @@ static void http_take_headers(struct insic_http *http, struct http_answer *answe
     curl_off_t retry_s = 0;
     CHECK(curl_easy_getinfo(http->easy, CURLINFO_RESPONSE_CODE, &answer->status) == CURLE_OK);
     CHECK(curl_easy_getinfo(http->easy, CURLINFO_RETRY_AFTER, &retry_s) == CURLE_OK);
-    if (answer->status == 429 && head->values[HEAD_RETRY][0] && retry_s < INT_MAX / 1000)
-        answer->retry_ms = retry_s > 0 ? (uint64_t)retry_s * 1000 : HTTP_RETRY_LEAST_MS;
+    if ((answer->status == 429 || answer->status == 503) && head->values[HEAD_RETRY][0])
+        answer->retry_ms =
+            retry_s > 0 ? (uint64_t)MIN(retry_s, INT_MAX / 1000) * 1000 : HTTP_RETRY_LEAST_MS;
     answer->is_strict = strstr(head->values[HEAD_PREFERENCE], "handling=strict") != NULL;
     answer->level = strtol(head->values[HEAD_LEVEL], NULL, 10);
     snprintf(answer->node, sizeof(answer->node), "%.*s", (int)sizeof(answer->node) - 1,
@@ -685,9 +714,7 @@ static void http_set_answer(struct insic_http *http, const struct http_request *
     if (follow) {
         HTTP_SET(http, CURLOPT_WRITEFUNCTION, follow_on_body);
         HTTP_SET(http, CURLOPT_WRITEDATA, follow);
-        HTTP_SET(http, CURLOPT_TCP_KEEPALIVE, 1L);
-        HTTP_SET(http, CURLOPT_TCP_KEEPIDLE, HTTP_KEEPALIVE_IDLE_S);
-        HTTP_SET(http, CURLOPT_TCP_KEEPINTVL, HTTP_KEEPALIVE_PROBE_S);
+        http_set_keepalive(http);
         return;
     }
     HTTP_SET(http, CURLOPT_WRITEFUNCTION, http_on_body);
@@ -699,13 +726,21 @@ static void http_set_answer(struct insic_http *http, const struct http_request *
     }
 }
 
+static void http_set_single_use(struct insic_http *http)
+{
+    http->headers = http_append(http->headers, "Connection: close");
+    HTTP_SET(http, CURLOPT_FORBID_REUSE, 1L);
+    HTTP_SET(http, CURLOPT_SOCKOPTFUNCTION, http_on_socket);
+    http_set_keepalive(http); /* the request may have no time limit */
+}
+
 static void http_begin(struct insic_http *http, const struct http_request *request,
                        struct follow *follow, struct http_answer *answer)
 {
     struct buf url;
     const struct target *target = request->target;
     *answer = (struct http_answer){0};
-    buf_init(&answer->body, HTTP_ANSWER_BYTES_MAX);
+    buf_init(&answer->body, http->options.answer_bytes_max);
     buf_init(&url, HTTP_URL_BYTES_MAX);
     CHECK(buf_printf(&url, "%s%s%s", target->url, request->path, request->query) == 0);
     CHECK(buf_append_byte(&url, '\0') == 0);
@@ -717,6 +752,8 @@ static void http_begin(struct insic_http *http, const struct http_request *reque
     HTTP_SET(http, CURLOPT_URL, (const char *)url.data);
     buf_fini(&url);
     http->headers = http_headers(request, follow ? follow->stream : NULL);
+    if (http->options.connects_each_time)
+        http_set_single_use(http);
     HTTP_SET(http, CURLOPT_HTTPHEADER, http->headers);
     HTTP_SET(http, CURLOPT_CUSTOMREQUEST, request->method);
     http_set_target(http, target);
@@ -743,6 +780,8 @@ static int http_end(struct insic_http *http, CURLcode code, struct http_answer *
     http_drop_request(http);
     if (code == CURLE_SEND_FAIL_REWIND) /* libcurl 8.14 would fail the next request with it, too */
         http_disconnect(http);
+    if (answer->is_untrusted && http->options.connects_each_time)
+        http_disconnect(http); /* forgets the CAs, because one may be installed meanwhile */
     if (code == CURLE_OK)
         return 0;
     return code == CURLE_OPERATION_TIMEDOUT ? E_TIMEOUT

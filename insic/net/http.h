@@ -24,6 +24,9 @@ struct http_options {
     bool skip_verify;    /* accept any certificate */
     uint64_t lookup_ms;  /* for the first lookup of a name; a request's own limits begin after it */
     uint64_t timeout_ms; /* for lookup and request together, unless the request's own is longer */
+    size_t answer_bytes_max; /* of a body, in whole MiB; 0: enough for any response of a node */
+    /* Each request gets a new connection, because the end of an idle one would resemble a crash. */
+    bool connects_each_time;
 };
 
 /* Strings of the options must live as long as the result. */
@@ -58,6 +61,7 @@ struct http_request {
     const char *slot;           /* its Idempotency-Slot; NULL: none */
     const char *method;         /* instead of POST; NULL: none */
     const char *header;         /* one more; NULL: none */
+    const json_t *headers;      /* an array of more; NULL: none */
     bool is_strict;             /* the server is to refuse fields that it would ignore */
     const char *last_event_id;  /* the last event of a stream that arrived; NULL: none */
     uint64_t timeout_ms;        /* for the whole request; for a stream, until it begins */
@@ -80,10 +84,12 @@ struct http_answer {
     struct buf body;
     bool sent;         /* without a response: a part of the request may have reached the server */
     bool is_down;      /* without a response: the name is unknown, or the connection failed */
+    bool is_untrusted; /* without a response: the server's certificate was refused */
+    bool is_malformed; /* without a response: the server has sent something that is not HTTP */
     char problem[512]; /* without a response: the reason */
     bool is_strict;    /* the server confirms that it has ignored no field or parameter */
     long level;        /* cluster level, from Insi-Level; 0: the response has none */
-    uint64_t retry_ms; /* Retry-After of a 429; otherwise 0 */
+    uint64_t retry_ms; /* Retry-After of a 429 or 503; otherwise 0 */
     /* From /healthz and /readyz since 0.4.0, otherwise "": the node that responds, and the voters
      * that it cannot reach, with ", " between them. */
     char node[LIMIT_NODE_ID_BYTES], absent[MISSING_LIST_BYTES];

@@ -38,7 +38,7 @@ bool http_answer_refuses_token(const struct http_answer *answer)
 
 bool http_await_retry(const struct http_answer *answer, uint64_t deadline_ms)
 {
-    if (answer->retry_ms == 0 ||
+    if (answer->status != 429 || answer->retry_ms == 0 ||
         clock_boot_ms() + answer->retry_ms + HTTP_RETRY_TAKES_MS > deadline_ms)
         return false;
     (void)poll(NULL, 0, (int)answer->retry_ms);

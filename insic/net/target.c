@@ -1,6 +1,7 @@
 /* target.c - servers and token, from the command line, the configuration and the environment. */
 #include "insic/net/target.h"
 
+#include <arpa/inet.h>
 #include <ctype.h>
 #include <curl/curl.h>
 #include <stdio.h>
@@ -9,6 +10,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/loopback.h"
 #include "base/token.h"
 #include "insic/net/lookup.h"
 #include "insic/text/print.h"
@@ -44,17 +46,23 @@ static bool target_is_http(CURLU *url)
     return good;
 }
 
+static bool target_is_url(const char *text, bool may_have_query)
+{
+    CURLU *url = curl_url();
+    CHECK(url);
+    bool good = curl_url_set(url, CURLUPART_URL, text, 0) == CURLUE_OK && target_is_http(url) &&
+                !target_has_part(url, CURLUPART_USER) &&
+                (may_have_query || !target_has_part(url, CURLUPART_QUERY)) &&
+                !target_has_part(url, CURLUPART_FRAGMENT);
+    curl_url_cleanup(url);
+    return good;
+}
+
 /* The endpoint without a final '/' and without the path of the API. NULL if it is not the URL of a
  * server. */
 static char *target_endpoint_url(const char *endpoint)
 {
-    CURLU *url = curl_url();
-    CHECK(url);
-    bool good = curl_url_set(url, CURLUPART_URL, endpoint, 0) == CURLUE_OK && target_is_http(url) &&
-                !target_has_part(url, CURLUPART_USER) && !target_has_part(url, CURLUPART_QUERY) &&
-                !target_has_part(url, CURLUPART_FRAGMENT);
-    curl_url_cleanup(url);
-    if (!good)
+    if (!target_is_url(endpoint, false))
         return NULL;
     char *text = mem_copy_string(endpoint);
     size_t len = strlen(text), api = strlen(TARGET_API);
@@ -82,6 +90,38 @@ static struct lookup *target_lookup_of(const char *text)
     curl_free(port);
     curl_url_cleanup(url);
     return lookup;
+}
+
+bool target_from_url(struct target *target, const char *url)
+{
+    /* libcurl would take "http:///jobs", which an empty variable leaves, for the host "jobs". */
+    if (!target_is_url(url, true) || strspn(url + strcspn(url, "/"), "/") != 2)
+        return false;
+    *target = (struct target){.name = target_format("%.*s", (int)strcspn(url, "?"), url),
+                              .url = mem_copy_string(url),
+                              .lookup = target_lookup_of(url)};
+    return true;
+}
+
+bool target_has_tls(const struct target *target)
+{
+    return strncasecmp(target->url, "https:", strlen("https:")) == 0;
+}
+
+bool target_is_loopback(const struct target *target)
+{
+    CURLU *url = curl_url();
+    char *host = NULL;
+    struct sockaddr_in v4 = {.sin_family = AF_INET};
+    CHECK(url && curl_url_set(url, CURLUPART_URL, target->url, 0) == CURLUE_OK &&
+          curl_url_get(url, CURLUPART_HOST, &host, 0) == CURLUE_OK);
+    const char *dot = strrchr(host, '.');
+    const bool is_loopback =
+        strcasecmp(dot ? dot + 1 : host, "localhost") == 0 || strcmp(host, "[::1]") == 0 ||
+        (inet_aton(host, &v4.sin_addr) != 0 && loopback_is((struct sockaddr *)&v4));
+    curl_free(host);
+    curl_url_cleanup(url);
+    return is_loopback;
 }
 
 static int target_from_endpoint(struct targets *targets, const char *origin, const char *endpoint)
@@ -203,14 +243,18 @@ int targets_choose(struct targets *targets, const struct options *options,
     return 0;
 }
 
+void target_fini(struct target *target)
+{
+    free(target->name);
+    free(target->url);
+    free(target->connect_to);
+    free(target->fallback);
+}
+
 void targets_fini(struct targets *targets)
 {
-    for (unsigned i = 0; i < targets->count; i++) {
-        free(targets->list[i].name);
-        free(targets->list[i].url);
-        free(targets->list[i].connect_to);
-        free(targets->list[i].fallback);
-    }
+    for (unsigned i = 0; i < targets->count; i++)
+        target_fini(&targets->list[i]);
     free(targets->list);
     *targets = (struct targets){0};
 }

@@ -29,6 +29,16 @@ int targets_choose(struct targets *targets, const struct options *options,
                    const struct config *config);
 void targets_fini(struct targets *targets);
 
+/* A target that is no node: `url` is the whole URL, and `name` omits its query. Returns false
+ * unless it is one of HTTP or HTTPS without a user or a fragment. */
+bool target_from_url(struct target *target, const char *url);
+void target_fini(struct target *target);
+
+bool target_has_tls(const struct target *target);
+
+/* Whether the URL names this machine by a loopback address, or as localhost. */
+bool target_is_loopback(const struct target *target);
+
 /* Whether the node that has responded is not the one that was meant. node: "" if it is not
  * known. */
 bool target_is_another(const struct target *target, const char *node);

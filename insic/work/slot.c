@@ -13,7 +13,9 @@
 #include "base/token.h"
 #include "insic/command.h"
 #include "insic/net/job_headers.h"
+#include "insic/text/json_text.h"
 #include "insic/text/print.h"
+#include "insic/text/value.h"
 
 #define WORK_WAIT_MS 5000 /* short, because without probes a frozen node shows only after it */
 /* After a signal, time for the response to a pop. A job that is on its way when insic closes the
@@ -23,6 +25,7 @@
 #define WORK_PAUSE_MS 200 /* after a call that failed */
 #define WORK_PAUSE_MAX_MS 2000
 #define WORK_REFUSAL_MS 60000 /* an ack that a proxy refuses is repeated for at least this long */
+#define WORK_FULL_TIMES 5     /* a commit waits for space this many times as long */
 #define WORK_DELAY_MS 1000    /* after an attempt that failed */
 #define WORK_DELAY_MAX_MS 300000
 #define WORK_SETTINGS_MS 10000 /* then a slot reads the lease of the queue again */
@@ -46,9 +49,14 @@ static uint64_t work_backoff_ms(uint64_t failures, uint64_t first_ms, uint64_t m
     return ms - random % (ms / 2);
 }
 
+uint64_t work_pause_ms(uint64_t failures)
+{
+    return work_backoff_ms(failures, WORK_PAUSE_MS, WORK_PAUSE_MAX_MS);
+}
+
 static void work_pause(uint64_t failures)
 {
-    usleep((useconds_t)work_backoff_ms(failures, WORK_PAUSE_MS, WORK_PAUSE_MAX_MS) * 1000);
+    usleep((useconds_t)work_pause_ms(failures) * 1000);
 }
 
 /* Reports the failure of the last call, unless a slot has reported one of its kind. Returns whether
@@ -272,69 +280,175 @@ static void work_pause_settling(struct work *work, uint64_t failures, bool keeps
     usleep((useconds_t)(renewal_ms < pause_ms ? renewal_ms : pause_ms) * 1000);
 }
 
-/* Sends an ack or a nack with these fields, which it takes. */
-static int work_settle(struct work *work, const char *path, json_t *body)
+struct work_settlement { /* an ack or a nack */
+    struct call call;    /* its body is borrowed */
+    bool is_ack;
+    unsigned calls;         /* of the user, which follow the ack in its transaction */
+    uint64_t full_until_ms; /* boot time until which they wait for space; 0: they have not waited */
+    json_int_t refused;     /* the place in the transaction that the last refusal has named */
+};
+
+/* Whether a node has refused the user's calls in a way that no repetition cures. */
+static bool work_is_aborted(const struct work *work, struct work_settlement *settlement,
+                            const json_t *refusal)
+{
+    static const char *const not_about_calls[] = {
+        "NO_LEADER", "OUTCOME_UNKNOWN", "RATE_LIMITED", "INTERNAL", "AUTHENTICATION_FAILED", NULL};
+    if (settlement->calls == 0 || !json_object_get(refusal, "error_type"))
+        return false;
+    for (const char *const *type = not_about_calls; *type; type++)
+        if (client_refusal_is(refusal, *type))
+            return false;
+    settlement->refused = json_integer_value(json_object_get(refusal, "call"));
+    if (client_refusal_is(refusal, "LEASE_LOST") || client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
+        return settlement->refused > 0;
+    if (!client_refusal_is(refusal, "STORAGE_FULL") &&
+        !client_refusal_is(refusal, "QUOTA_EXCEEDED"))
+        return true;
+    if (settlement->full_until_ms == 0)
+        settlement->full_until_ms = clock_boot_ms() + WORK_FULL_TIMES * work->refusal_ms;
+    return clock_boot_ms() >= settlement->full_until_ms;
+}
+
+static int work_try_settling(struct work *work, struct work_settlement *settlement,
+                             bool *out_continues)
+{
+    json_t *answer = NULL, *refusal = NULL, *body = json_incref(settlement->call.body);
+    struct call call = settlement->call;
+    call.refusal = &refusal;
+    int error = client_call(work->client, &call, &answer);
+    if (work_is_aborted(work, settlement, refusal))
+        error = E_ABORTED;
+    else if (client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
+        error = E_CONFLICT;
+    /* Below level 3 every attempt counts. */
+    bool counts_now =
+        client_refusal_is(refusal, "UPGRADE_PENDING") && json_object_del(body, "counts") == 0;
+    bool is_decided = error == 0 || error == E_CONFLICT || error == E_ABORTED;
+    *out_continues = counts_now || (!is_decided && work_report(work, error, refusal));
+    json_decref(answer);
+    json_decref(refusal);
+    return error;
+}
+
+static int work_settle(struct work *work, struct work_settlement *settlement)
 {
     uint64_t timeout_ms = work->client->options->timeout_ms;
     uint64_t until_ms = clock_boot_ms() + timeout_ms;
     struct work_refusals refusals = {0};
-    bool is_ack = strcmp(path, "/queue/ack") == 0, is_blocked = false;
+    bool is_blocked, continues;
     int error;
-    json_object_set_new(body, "key", json_string(work->queue));
-    json_object_set(body, "id", json_object_get(work->job, "id"));
-    const char *marker = is_ack ? job_headers_marker(work->job, work->queue) : NULL;
-    if (marker) {
-        json_object_set_new(body, "call", json_string(path));
-        body = json_pack("{s:[o, {s:s, s:s}]}", "do", body, "call", "/delete", "key", marker);
-        path = "/transaction";
-    }
     for (uint64_t failures = 1;; failures++) {
-        json_t *answer = NULL, *refusal = NULL;
-        const struct call call = {.path = path, .body = json_incref(body), .refusal = &refusal};
-        error = client_call(work->client, &call, &answer);
-        if (client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
-            error = E_CONFLICT;
-        /* Below level 3 every attempt counts. */
-        bool counts_now =
-            client_refusal_is(refusal, "UPGRADE_PENDING") && json_object_del(body, "counts") == 0;
-        bool continues =
-            counts_now || (error != 0 && error != E_CONFLICT && work_report(work, error, refusal));
-        json_decref(answer);
-        json_decref(refusal);
+        error = work_try_settling(work, settlement, &continues);
         is_blocked = work_is_blocked(work, &refusals, error);
         if (!child_is_stopping())
             until_ms = clock_boot_ms() + timeout_ms;
         if (!continues || is_blocked || clock_boot_ms() >= until_ms)
             break;
-        work_pause_settling(work, failures, is_ack && error == E_BUSY);
+        work_pause_settling(work, failures,
+                            settlement->calls > 0 || (settlement->is_ack && error == E_BUSY));
     }
-    json_decref(body);
+    if (error == E_ABORTED || (is_blocked && settlement->calls > 0))
+        return E_ABORTED;
     if (is_blocked)
-        print_error("Error", "a proxy refuses %s; the job runs again when its lease ends", path);
+        print_error("Error", "a proxy refuses %s; the job runs again when its lease ends",
+                    settlement->call.path);
     else if (error != 0 && error != E_CONFLICT)
         print_error("Error", "the job may run again when its lease ends");
     return is_blocked ? 0 : error;
 }
 
+/* Adds the job's queue and lease to the fields of an ack or a nack, and returns them. */
+static json_t *work_name_lease(const struct work *work, json_t *fields)
+{
+    json_object_set_new(fields, "key", json_string(work->queue));
+    json_object_set(fields, "id", json_object_get(work->job, "id"));
+    return fields;
+}
+
+/* Takes the call. */
+static void work_append_call(struct buf *body, const char *before, json_t *call)
+{
+    CHECK(buf_append_text(body, before) == 0);
+    value_append_json(body, call);
+    json_decref(call);
+}
+
+/* The ack comes first, so that a lost lease is never blamed on a call. Returns how many calls the
+ * array has. */
+static unsigned work_encode_commit(const struct work *work, struct slice calls, const char *marker,
+                                   struct buf *body)
+{
+    unsigned count = 0;
+    work_append_call(body, "{\"do\":[",
+                     work_name_lease(work, json_pack("{s:s}", "call", "/queue/ack")));
+    for (struct slice call = {0}; calls.len > 0 && json_text_next(calls, &call); count++)
+        CHECK(buf_append_byte(body, ',') == 0 && json_text_compact(body, call) == 0);
+    if (marker)
+        work_append_call(body, ",", json_pack("{s:s, s:s}", "call", "/delete", "key", marker));
+    CHECK(buf_append_text(body, "]}") == 0);
+    return count;
+}
+
+int work_commit(struct work *work, struct slice calls, char *problem, size_t problem_bytes)
+{
+    const char *marker = job_headers_marker(work->job, work->queue);
+    struct work_settlement settlement = {.is_ack = true};
+    struct buf text;
+    buf_init(&text, CLIENT_BODY_BYTES_MAX);
+    if (marker || calls.len > 0) {
+        settlement.calls = work_encode_commit(work, calls, marker, &text);
+        settlement.call = (struct call){.path = "/transaction", .text = &text, .is_strict = true};
+    } else {
+        settlement.call =
+            (struct call){.path = "/queue/ack", .body = work_name_lease(work, json_object())};
+    }
+    int error = work_settle(work, &settlement);
+    json_decref(settlement.call.body);
+    buf_fini(&text);
+    if (error == E_CONFLICT)
+        print_error("Warning", "the job is done, but its lease was lost before%s",
+                    settlement.calls > 0 ? "; \"do\" commits only with the lease" : "");
+    else if (error == E_ABORTED && settlement.refused > 0 && settlement.refused <= settlement.calls)
+        snprintf(problem, problem_bytes, "do[%" JSON_INTEGER_FORMAT "] was refused: %s",
+                 settlement.refused - 1, work->client->problem);
+    else if (error == E_ABORTED)
+        snprintf(problem, problem_bytes, "\"do\" was refused: %s", work->client->problem);
+    return error;
+}
+
 int work_ack(struct work *work)
 {
-    int error = work_settle(work, "/queue/ack", json_object());
-    if (error == E_CONFLICT)
-        print_error("Warning", "the job is done, but its lease was lost before");
+    return work_commit(work, (struct slice){0}, NULL, 0);
+}
+
+/* Takes the fields. */
+static int work_send_nack(struct work *work, json_t *fields)
+{
+    struct work_settlement settlement = {
+        .call = {.path = "/queue/nack", .body = work_name_lease(work, fields)}};
+    int error = work_settle(work, &settlement);
+    json_decref(fields);
     return error;
 }
 
 int work_give_back(struct work *work, uint64_t delay_ms)
 {
-    return work_settle(work, "/queue/nack",
-                       json_pack("{s:b, s:o*}", "counts", false, "delay",
-                                 delay_ms > 0 ? command_seconds(delay_ms) : NULL));
+    json_t *delay = delay_ms > 0 ? command_seconds(delay_ms) : NULL;
+    return work_send_nack(work, json_pack("{s:b, s:o*}", "counts", false, "delay", delay));
 }
 
 int work_nack(struct work *work, json_t *error, uint64_t delay_ms)
 {
-    return work_settle(work, "/queue/nack",
-                       json_pack("{s:o, s:O}", "delay", command_seconds(delay_ms), "error", error));
+    return work_send_nack(
+        work, json_pack("{s:o, s:O}", "delay", command_seconds(delay_ms), "error", error));
+}
+
+/* If the conflict is a lost lease, the second nack gets it too. */
+int work_nack_dead(struct work *work, json_t *error)
+{
+    int result = work_send_nack(work, json_pack("{s:b, s:O}", "dead", true, "error", error));
+    return result == E_CONFLICT ? work_nack(work, error, work_retry_delay_ms(work)) : result;
 }
 
 uint64_t work_retry_delay_ms(const struct work *work)

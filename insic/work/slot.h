@@ -55,6 +55,9 @@ const char *work_text(const struct work *work, const char *member);
 /* Takes the result of pthread_create. Returns E_IO after reporting a failure. */
 int work_check_thread(int reason);
 
+/* The pause after this many failed calls in a row: up to two seconds. */
+uint64_t work_pause_ms(uint64_t failures);
+
 /* The usual delay of the job after this attempt. */
 uint64_t work_retry_delay_ms(const struct work *work);
 
@@ -70,8 +73,16 @@ void work_report_failure(const struct work *work, const char *cause);
 
 int work_ack(struct work *work);
 
+/* Acks the job in one transaction with the calls of this JSON array, which may be an empty slice.
+ * It waits five minutes for space. Returns E_ABORTED, with the reason in `problem`, if the calls are
+ * refused. Then the job is not settled. */
+int work_commit(struct work *work, struct slice calls, char *problem, size_t problem_bytes);
+
 /* Fails the attempt. The error is borrowed, and has the form of relay_error. */
 int work_nack(struct work *work, json_t *error, uint64_t delay_ms);
+
+/* Makes the job a dead letter. If its queue has no "dead", the attempt fails as usual. */
+int work_nack_dead(struct work *work, json_t *error);
 
 /* Returns the job, and the attempt does not count. */
 int work_give_back(struct work *work, uint64_t delay_ms);

@@ -1,8 +1,10 @@
-/* insic.c - what insic decodes of a job, which any producer may have pushed. */
+/* insic.c - what insic decodes of a job, which any producer may have pushed, and of a route's response. */
 #include <regex.h>
 #include <string.h>
 
 #include "insic/net/job_headers.h"
+#include "insic/text/json_text.h"
+#include "insic/work/reply.h"
 #include "tests/fuzz/fuzz.h"
 
 static bool is_marker(const char *key, size_t len)
@@ -32,5 +34,29 @@ static void give_markers(void (*add)(struct slice seed))
     add(slice_text("jobs/parts/0123456789abcdef0123456789abcdef/042"));
 }
 
-const struct fuzz_target fuzz_targets[] = {{"part-marker", try_marker, give_markers},
+/* The calls of a reply are pasted into a transaction, so each must be one whole JSON value. */
+static void try_reply(struct slice input)
+{
+    struct route_reply reply = {.answer.status = 200};
+    json_error_t problem;
+    buf_init(&reply.answer.body, SIZE_MAX);
+    CHECK(buf_append(&reply.answer.body, input.data, input.len) == 0);
+    reply_read(&reply, false);
+    CHECK(reply.kind != REPLY_READY && (reply_has_outcome(&reply) || reply.kind == REPLY_INVALID));
+    CHECK(reply.delay_ms <= LIMIT_QUEUE_DELAY_MS && reply.problem[0]);
+    for (struct slice call = {0}; reply.calls.len > 0 && json_text_next(reply.calls, &call);)
+        CHECK(reply.kind == REPLY_DONE && json_text_check(call, &problem));
+    reply_hide_secret(reply.problem, "0123456789abcdef");
+    CHECK(!strstr(reply.problem, "456789ab"));
+    http_answer_fini(&reply.answer);
+}
+
+static void give_replies(void (*add)(struct slice seed))
+{
+    add(slice_text("{\"outcome\":\"done\",\"do\":[{\"call\":\"/set\",\"key\":\"]\\\"\"}, [1.5]]}"));
+    add(slice_text("{\"outcome\":\"retry\",\"error\":\"0123456789abcdef\",\"delay\":2e3}"));
+}
+
+const struct fuzz_target fuzz_targets[] = {{"route-reply", try_reply, give_replies},
+                                           {"part-marker", try_marker, give_markers},
                                            {NULL, NULL, NULL}};

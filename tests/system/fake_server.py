@@ -142,7 +142,7 @@ class FakeServer:
     level: the cluster's, for which insic asks before it writes; 0: a release that does not know
     levels. Such a question does not count as asked."""
 
-    def __init__(self, *answers, host="127.0.0.1", certificate=None, respond=None, level=0):
+    def __init__(self, *answers, host="127.0.0.1", certificate=None, respond=None, level=0, port=0):
         self.answers = list(answers) or [Answer()]
         self.respond = respond
         self.health = answer(status="ok", level=level) if level else answer(status="ok")
@@ -150,7 +150,7 @@ class FakeServer:
         self.over = threading.Event()
         self.take_expected_body = True
         server = _ServerV6 if ":" in host else _Server
-        self.server = server((host, 0), _Handler)
+        self.server = server((host, port), _Handler)
         self.server.owner = self
         if certificate:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

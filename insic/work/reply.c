@@ -1,0 +1,170 @@
+/* reply.c - reads the status and the body of a route's response. */
+#include "insic/work/reply.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <sys/param.h>
+
+#include "base/error.h"
+#include "insic/text/json_text.h"
+
+#define REPLY_RETRY_MAX_MS 300000
+#define REPLY_PIECE_BYTES 8
+
+static const struct reply_outcome {
+    const char *name;
+    bool takes_do, takes_delay, takes_error;
+} reply_outcomes[] = {[REPLY_READY] = {.name = "ready"},
+                      [REPLY_DONE] = {"done", .takes_do = true},
+                      [REPLY_RETRY] = {"retry", .takes_delay = true, .takes_error = true},
+                      [REPLY_POSTPONE] = {"postpone", .takes_delay = true},
+                      [REPLY_FAIL] = {"fail", .takes_error = true}};
+
+bool reply_has_outcome(const struct route_reply *reply)
+{
+    return reply->kind <= REPLY_FAIL;
+}
+
+/* Appends as much as fits to the problem. is_page: each run of white space becomes one space. */
+static void reply_quote(struct route_reply *reply, struct slice text, bool is_page)
+{
+    const char *bytes = text.data;
+    size_t len = strlen(reply->problem);
+    for (size_t i = 0; i < text.len && len < sizeof(reply->problem) - 1; i++) {
+        if (bytes[i] == '\0')
+            reply->problem[len++] = '?';
+        else if (!is_page || !isspace((unsigned char)bytes[i]))
+            reply->problem[len++] = bytes[i];
+        else if (len > 0 && reply->problem[len - 1] != ' ')
+            reply->problem[len++] = ' ';
+    }
+    reply->problem[len] = '\0';
+}
+
+static struct slice reply_string(const json_t *string)
+{
+    return slice_of(json_string_value(string), json_string_length(string));
+}
+
+/* ---- outcomes ---- */
+
+/* These functions return NULL, or what is wrong with the body. */
+
+static const char *reply_read_field(struct route_reply *reply, struct slice body, const char *name,
+                                    const json_t *value)
+{
+    const struct reply_outcome *outcome = &reply_outcomes[reply->kind];
+    if (outcome->takes_do && strcmp(name, "do") == 0) {
+        /* The calls stay text, so that their numbers keep all digits. */
+        if (!json_is_array(value) ||
+            (json_array_size(value) > 0 && !json_text_member(body, name, &reply->calls)))
+            return ", but \"do\" is not a list of calls";
+    } else if (outcome->takes_delay && strcmp(name, "delay") == 0) {
+        const double ms = json_number_value(value) * 1000;
+        if (!json_is_number(value) || ms < 0 || ms > (double)LIMIT_QUEUE_DELAY_MS)
+            return ", but \"delay\" is not a number of seconds from 0 to 30 days";
+        reply->has_delay = true;
+        reply->delay_ms = (uint64_t)ms;
+    } else if (outcome->takes_error && strcmp(name, "error") == 0) {
+        if (!json_is_string(value))
+            return ", but \"error\" is not a string";
+        reply_quote(reply, reply_string(value), false);
+    } else if (strcmp(name, "outcome") != 0) {
+        snprintf(reply->unused, sizeof(reply->unused), "%s", name);
+    }
+    return NULL;
+}
+
+static const char *reply_read_outcome(struct route_reply *reply, const json_t *json, bool is_probe)
+{
+    const struct slice name = reply_string(json_object_get(json, "outcome"));
+    for (reply->kind = REPLY_READY; reply_has_outcome(reply); reply->kind++)
+        if (is_probe == (reply->kind == REPLY_READY) &&
+            slice_equal(name, slice_text(reply_outcomes[reply->kind].name)))
+            return NULL;
+    if (is_probe)
+        return " without {\"outcome\":\"ready\"}";
+    return json ? " without an \"outcome\" of done, retry, postpone or fail"
+                : " without an \"outcome\" in valid JSON";
+}
+
+static const char *reply_read_body(struct route_reply *reply, bool is_probe)
+{
+    const struct slice mark = slice_text("\xef\xbb\xbf"); /* PHP sends that of its source file */
+    struct slice body = buf_slice(&reply->answer.body);
+    if (slice_begins_with(body, mark))
+        slice_cut(&body, mark.len);
+    json_t *json =
+        json_loadb(body.data, body.len,
+                   JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL | JSON_REJECT_DUPLICATES, NULL);
+    const char *fault = reply_read_outcome(reply, json, is_probe);
+    for (void *at = json_object_iter(json); at && !fault; at = json_object_iter_next(json, at))
+        if (!json_is_null(json_object_iter_value(at)))
+            fault =
+                reply_read_field(reply, body, json_object_iter_key(at), json_object_iter_value(at));
+    json_decref(json);
+    if (!fault && !reply->problem[0])
+        snprintf(reply->problem, sizeof(reply->problem), "the route answered \"%s\"",
+                 reply_outcomes[reply->kind].name);
+    return fault;
+}
+
+/* ---- anything else ---- */
+
+static enum reply_kind reply_kind_of_status(const struct http_answer *answer)
+{
+    switch (answer->status) {
+    case 429:
+        return REPLY_THROTTLED;
+    case 502:
+        return REPLY_BROKEN;
+    case 503: /* some proxies send it after a crash */
+        return answer->retry_ms > 0 ? REPLY_UNAVAILABLE : REPLY_BROKEN;
+    case 504:
+        return REPLY_ABANDONED;
+    default:
+        return REPLY_INVALID;
+    }
+}
+
+static enum reply_kind reply_kind_of_error(const struct route_reply *reply)
+{
+    if (!reply->answer.sent)
+        return REPLY_UNSENT;
+    if (reply->answer.is_malformed)
+        return REPLY_INVALID;
+    return reply->error == E_PEER_DOWN ? REPLY_BROKEN : REPLY_ABANDONED;
+}
+
+void reply_read(struct route_reply *reply, bool is_probe)
+{
+    const struct http_answer *answer = &reply->answer;
+    if (reply->error != 0) {
+        reply->kind = reply_kind_of_error(reply);
+        snprintf(reply->problem, sizeof(reply->problem), "%s%s",
+                 answer->is_malformed ? "the response is not valid HTTP: " : "", answer->problem);
+        return;
+    }
+    const char *fault = answer->status / 100 == 2 ? reply_read_body(reply, is_probe) : "";
+    if (!fault)
+        return;
+    *reply = (struct route_reply){.answer = *answer,
+                                  .kind = reply_kind_of_status(answer),
+                                  .has_delay = answer->retry_ms > 0,
+                                  .delay_ms = MIN(answer->retry_ms, REPLY_RETRY_MAX_MS)};
+    snprintf(reply->problem, sizeof(reply->problem), "HTTP %ld%s%s", answer->status, fault,
+             answer->body.len > 0 ? ": " : "");
+    reply_quote(reply, buf_slice(&answer->body), true);
+}
+
+void reply_hide_secret(char *text, const char *secret)
+{
+    const size_t len = strlen(text), secret_len = strlen(secret);
+    for (size_t at = 0, hidden_end = 0; at < len; at++) {
+        if (len - at >= REPLY_PIECE_BYTES &&
+            memmem(secret, secret_len, text + at, REPLY_PIECE_BYTES))
+            hidden_end = at + REPLY_PIECE_BYTES;
+        if (at < hidden_end)
+            text[at] = '*';
+    }
+}
