@@ -52,6 +52,8 @@ struct bench {
     uint64_t all;                        /* ever */
     struct histogram latencies;
     uint64_t longest_ns[SECONDS_MAX]; /* by the second in which a publish was due */
+    /* Unlike a latency, the time without any answer does not include our own backlog. */
+    uint64_t silent_since_ns, longest_silence_ns;
 };
 
 /* ---- publishing ---- */
@@ -72,7 +74,8 @@ static void publish(struct bench *bench, struct publisher *publisher, uint64_t n
     bench->wire->publish(&bench->request, &words, slice_of(bench->data, bench->event_bytes));
     CHECK(client_send(publisher->fd, buf_slice(&bench->request)));
     publisher->sent_ns = now_ns;
-    bench->in_flight++;
+    if (bench->in_flight++ == 0)
+        bench->silent_since_ns = clock_boot_ns();
 }
 
 /* Whether the rate allows one more now; its stamp is the moment when it was due. */
@@ -118,11 +121,12 @@ static const struct timespec *wait_time(const struct bench *bench, struct timesp
 static void print_report(const struct bench *bench)
 {
     printf("{\"seconds\":%.6f,\"published\":%llu,\"all\":%llu,\"p50\":%.4f,\"p99\":%.4f,"
-           "\"p999\":%.4f,\"max\":%.4f,\"busy\":%llu,\"longest\":[",
+           "\"p999\":%.4f,\"max\":%.4f,\"silence\":%.4f,\"busy\":%llu,\"longest\":[",
            (double)(clock_boot_ns() - bench->started_ns) / 1e9, (unsigned long long)bench->answered,
            (unsigned long long)bench->all, histogram_ms(&bench->latencies, 0.5),
            histogram_ms(&bench->latencies, 0.99), histogram_ms(&bench->latencies, 0.999),
-           (double)bench->latencies.max / 1e6, (unsigned long long)bench->busy);
+           (double)bench->latencies.max / 1e6, (double)bench->longest_silence_ns / 1e6,
+           (unsigned long long)bench->busy);
     for (unsigned i = 0; i < SECONDS_MAX && bench->longest_ns[i] != 0; i++)
         printf("%s%.2f", i > 0 ? "," : "", (double)bench->longest_ns[i] / 1e6);
     printf("]}\n");
@@ -131,12 +135,15 @@ static void print_report(const struct bench *bench)
 
 static void answered(struct bench *bench, struct publisher *publisher)
 {
-    const uint64_t ns = clock_boot_ns() - publisher->sent_ns;
+    const uint64_t now_ns = clock_boot_ns(), ns = now_ns - publisher->sent_ns;
     const uint64_t second = (publisher->sent_ns - bench->started_ns) / NS_PER_S;
 
     histogram_add(&bench->latencies, ns);
     if (second < SECONDS_MAX && ns > bench->longest_ns[second])
         bench->longest_ns[second] = ns;
+    if (now_ns - bench->silent_since_ns > bench->longest_silence_ns)
+        bench->longest_silence_ns = now_ns - bench->silent_since_ns;
+    bench->silent_since_ns = now_ns;
     publisher->sent_ns = 0;
     bench->in_flight--;
     bench->answered++;
@@ -209,7 +216,7 @@ static void run_command(struct bench *bench, const char *command)
     if (strcmp(command, "start") == 0) {
         bench->publishing = true;
         bench->started_ns = bench->due_ns = clock_boot_ns();
-        bench->answered = bench->busy = 0;
+        bench->answered = bench->busy = bench->longest_silence_ns = 0;
         memset(bench->longest_ns, 0, sizeof(bench->longest_ns));
         memset(&bench->latencies, 0, sizeof(bench->latencies));
         return;

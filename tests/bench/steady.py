@@ -1,7 +1,8 @@
 """Latency of SETs to random keys at a fixed rate, over minutes and across a snapshot.
 
-Each latency counts from the moment when its request was due. Without --keys, this runs several rows,
-one of them with ten million keys, which takes about half an hour and 20 GB.
+Each latency counts from the moment when its request was due, so it includes this client's backlog.
+The longest time without any answer shows whether the server has paused. Without --keys, this runs
+several rows, one of them with ten million keys, which takes about half an hour and 20 GB.
 INSI_TEST_TMP chooses the disk."""
 
 import argparse
@@ -231,6 +232,7 @@ def measure(target: Target, nodes: int, keys: int, rate: int, seconds: int) -> d
         f"  {rate:,} a second: p50 {seen['p50']:.1f}, p99 {seen['p99']:.1f},"
         f" p99.9 {seen['p999']:.1f}, longest {seen['max']:.0f} ms;"
         f" {seen['published'] / seen['seconds']:,.0f} answered a second, {seen['busy']} refused\n"
+        f"    longest time without any answer: {seen['silence']:.0f} ms\n"
         f"    written: {written / seen['seconds'] / 1e6:.0f} MB/s, or {written / data:.1f} bytes"
         " for each byte of keys and values, per node\n"
         f"    longest of each second, ms: {' '.join(f'{ms:.0f}' for ms in seen['longest'])}",
@@ -246,7 +248,10 @@ def summarize(name: str, turns: list[dict[str, Any]]) -> None:
         values = [seen[field] for seen in turns]
         return f"{statistics.median(values):.1f} ({min(values):.1f} to {max(values):.1f})"
 
-    print(f"  {name}: p99 {spread('p99')}, p99.9 {spread('p999')}, longest {spread('max')} ms")
+    print(
+        f"  {name}: p99 {spread('p99')}, p99.9 {spread('p999')}, longest {spread('max')},"
+        f" without any answer {spread('silence')} ms"
+    )
 
 
 def take_turns(
