@@ -18,6 +18,8 @@
     (2ull * WAL_SEGMENT_BYTES) /* verifying is not worth it for less log */
 /* Replaying a record takes about as long as loading twice this much of a snapshot. */
 #define SNAPSHOTS_RECORD_BYTES 512
+/* An early snapshot needs snapshotLogSize / N records. The default's million replays in seconds. */
+#define SNAPSHOTS_EARLY_FLOOR_PART 64
 #define SNAPSHOTS_FULL_TRIES 4
 #define SNAPSHOTS_VERIFY_SPEED (64u << 20) /* bytes a second, at least */
 /* The pause between two snapshots on a nearly full disk. It doubles while they do not shrink. */
@@ -733,6 +735,7 @@ static bool snapshots_early_is_due(const struct snapshots *snapshots,
 {
     return snapshots_are_behind(snapshots) &&
            snapshots->grown.bytes >= snapshots->options.log_bytes &&
+           snapshots->grown.records >= snapshots->options.log_bytes / SNAPSHOTS_EARLY_FLOOR_PART &&
            snapshots->grown.records * SNAPSHOTS_RECORD_BYTES >=
                snapshots_current_period_bytes(snapshots, space);
 }

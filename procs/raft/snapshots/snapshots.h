@@ -8,7 +8,8 @@
  *
  * A replay takes its time for records, however small they are. So after snapshotLogSize, an *early*
  * snapshot is due once the log has a record of storage for each KiB of the data. A replay then
- * takes about as long as loading the snapshot. An early snapshot only shortens starts: the node
+ * takes about as long as loading the snapshot. A replay of a few seconds is not worth a copy of all
+ * data, so the number of records also has a floor. An early snapshot only shortens starts: the node
  * keeps as much log as it would have written for the next one (snapshots_log_to_keep).
  *
  * When a good part of the data was deleted since the newest snapshot, the next one is due at once.

@@ -88,6 +88,16 @@ def test_the_count_begins_again_with_each_snapshot(make_cluster):
     assert wait_for_snapshot_after(node, early) > before_due
 
 
+def test_a_short_replay_is_not_worth_a_snapshot(make_cluster):
+    cluster = make_cluster(**SETTINGS | {"raft": {"snapshotLogSize": "512KiB"}}).start()
+    node, floor = cluster.nodes[0], 512 * 1024 // 64
+    assert fill(cluster) < floor * 0.6
+    first = update(node, 0)
+    below_floor = update(node, floor - BATCH, "x" * 120)
+    update(node, 2 * BATCH)
+    assert wait_for_snapshot_after(node, first) > below_floor
+
+
 def test_an_absent_member_has_as_much_log_as_without_them(make_three):
     three = make_three(**SETTINGS)
     due = fill(three)
