@@ -15,6 +15,9 @@
  *
  * Expiries come after all else, unless a pop would get an item that is due. They share the budget
  * of handovers, and are exempt in the same way.
+ *
+ * From level 11 on, timers are exempt too. They have a budget of their own, as large as the
+ * transaction's limit. When it is used up, later calls leave their timers to QUEUE_WAKE.
  */
 #ifndef INSI_PROCS_CACHEQ_READY_H
 #define INSI_PROCS_CACHEQ_READY_H

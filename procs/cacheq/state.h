@@ -81,6 +81,7 @@ struct cacheq_applying { /* effects of the current log entry's commands so far *
     bool is_follow_up;     /* its /queue/new is a consumer's write, and so are the topics */
     struct cacheq_overdraft over_limit, over_quota;
     struct cacheq_handover handover;
+    uint64_t timer_bytes; /* kept_bytes of the timers that its calls have run (ready.h) */
 };
 
 struct cacheq_discarding { /* the last queue that has deleted an expired item, for the log */

@@ -87,6 +87,7 @@ struct apply_context {
     bool is_transaction;        /* the command is one call of several (ipc/transaction.h) */
     bool has_ack;               /* one of those calls is a QUEUE_ACK; false below level 5 */
     unsigned call;              /* the command's place among them */
+    uint64_t kept_limit_bytes;  /* the kept_bytes that those calls may have together */
 
     /* for the functions below, and those of usage.h */
     struct sessions *sessions;

@@ -2,6 +2,7 @@
 #include "procs/worker/apply/part.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/check.h"
 #include "base/error.h"
@@ -101,6 +102,7 @@ int part_apply(struct part *part, const struct worker_kind *kind,
         return 0;
     part->state = PART_ACCEPTED;
     pack_init(&details, &part->detail);
+    each.kept_limit_bytes = MIN(command->limit_bytes, TRANSACTION_TOUCHED_BYTES);
     each.has_ack =
         kind->judge_part != NULL && context->level >= ADMISSION_LEVEL && part_has_ack(calls);
     for (; each.call < most_calls && transaction_next(&calls, &call); each.call++) {
@@ -113,8 +115,7 @@ int part_apply(struct part *part, const struct worker_kind *kind,
                                 effects->deferred_details.len - effects->exempt_deferred_bytes;
         size_t kept_bytes = effects->kept_bytes - effects->exempt_kept_bytes;
         if (result->error == 0 && is_bounded &&
-            (returned_bytes > TRANSACTION_TOUCHED_BYTES || kept_bytes > TRANSACTION_TOUCHED_BYTES ||
-             kept_bytes > command->limit_bytes)) {
+            (returned_bytes > TRANSACTION_TOUCHED_BYTES || kept_bytes > each.kept_limit_bytes)) {
             worker_result_clear(result);
             result->error = E_TRANSACTION_TOO_LARGE;
         }

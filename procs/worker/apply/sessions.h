@@ -43,8 +43,9 @@
 #include "shm/map/map.h"
 
 /* Bounds the results of one transaction. That ends after an entry with large results, but one entry
- * can give out two of the largest items: to a pop that waited, and to its own client. */
-#define SESSIONS_RESULTS_BYTES (2ul * LIMIT_MESSAGE_BYTES)
+ * can give out three of the largest items besides smaller ones: by a timer, by a handover, and by
+ * its own call. */
+#define SESSIONS_RESULTS_BYTES (4ul * LIMIT_MESSAGE_BYTES)
 
 struct sessions;
 

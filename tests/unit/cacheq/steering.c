@@ -110,6 +110,14 @@ int apply_together(const struct command *calls, unsigned count)
     return error;
 }
 
+const char *long_text(size_t len)
+{
+    static char text[(8u << 20) + 1];
+    memset(text, 'x', len);
+    text[len] = '\0';
+    return text;
+}
+
 struct job_id push_job(const char *key, const char *item, uint64_t delay_ms)
 {
     struct job_id job;

@@ -22,6 +22,7 @@ struct command settle_command(enum command_operation operation, const char *key,
 /* As the calls of one transaction. Returns the error of its result. */
 int apply_together(const struct command *calls, unsigned count);
 
+const char *long_text(size_t len); /* a text of up to 8 MiB, valid until the next call */
 struct job_id push_job(const char *key, const char *item, uint64_t delay_ms);
 /* These expect no refusal, and return how many items they took. */
 uint64_t move_jobs(const char *key, const char *to, const struct job_id *jobs, unsigned count);

@@ -12,14 +12,6 @@ TestSuite(old_jobs, .init = leasing_init, .fini = caching_fini, .timeout = 120);
 
 #define MIB (1u << 20)
 
-static const char *filler(size_t len)
-{
-    static char text[8 * MIB + 1];
-    memset(text, 'x', len);
-    text[len] = '\0';
-    return text;
-}
-
 /* Pushes an item to `key`, which gives up after one attempt, and lets it die. */
 static struct job_id bury(const char *key, const char *dead, const char *item)
 {
@@ -127,10 +119,10 @@ Test(jobs, what_exceeds_the_quota_is_left_out_and_the_error_goes_before_the_orig
     push_job("q", "a", 0);
     set_quota(quota_used() + 100);
     (void)take("q", LEASE_MS, 1);
-    cr_assert_eq(fail("q", leases[0], filler(101)), 0);
+    cr_assert_eq(fail("q", leases[0], long_text(101)), 0);
     cr_assert_str_eq(items("q", QUEUE_READY), "a/1");
     (void)take("q", LEASE_MS, 1);
-    cr_assert_eq(fail("q", leases[0], filler(90)), 0);
+    cr_assert_eq(fail("q", leases[0], long_text(90)), 0);
     cr_assert_str_eq(items("dead", QUEUE_READY), "a/2<q");
 
     push_job("q", "b", 0);
@@ -177,7 +169,7 @@ Test(jobs, a_nack_or_extend_of_too_many_bytes_is_refused_as_a_whole)
     struct lease_id ids[4];
     pop_one.lease_ms = LEASE_MS;
     for (unsigned i = 0; i < 4; i++) {
-        push_job("q", filler(QUEUE_SETTLE_BYTES / 2), 0);
+        push_job("q", long_text(QUEUE_SETTLE_BYTES / 2), 0);
         cr_assert_eq(apply(&pop_one), 0);
         ids[i] = lease_id_get(last_items().data);
     }
@@ -198,7 +190,7 @@ Test(jobs, a_nack_counts_an_item_for_each_of_its_ids)
     struct lease_id ids[4];
     for (unsigned i = 0; i < 4; i++)
         (void)wait_to_take(SESSION_A, "q", 5000, LEASE_MS);
-    const struct job_id job = push_job("q", filler(QUEUE_SETTLE_BYTES / 2), 0);
+    const struct job_id job = push_job("q", long_text(QUEUE_SETTLE_BYTES / 2), 0);
     for (unsigned i = 0; i < 4; i++)
         ids[i] = (struct lease_id){job.queue, job.number, .hand = 1 + i};
     const struct command command = settle_command(COMMAND_QUEUE_NACK, "q", ids, 4);
@@ -287,7 +279,7 @@ Test(jobs, a_move_of_large_items_takes_steps)
     struct job_id jobs[5];
     cr_assert_eq(queue_new("r"), 0);
     for (unsigned i = 0; i < 5; i++)
-        jobs[i] = push_job("q", filler(QUEUE_MOVE_BYTES / 2), 0);
+        jobs[i] = push_job("q", long_text(QUEUE_MOVE_BYTES / 2), 0);
     cr_assert(move_jobs("q", "r", NULL, 0) == 2 && last_more());
     cr_assert(move_jobs("q", "r", jobs, 5) == 2 && last_more());
     cr_assert(move_jobs("q", "r", jobs, 5) == 1 && !last_more());
