@@ -199,6 +199,13 @@ def test_the_result_of_a_call_has_the_fields_of_its_response(operations, documen
         assert not row.is_call or openapi.fields(success(operations[call])) <= result, call
 
 
+def test_each_call_on_data_may_list_ignored_fields(operations):
+    for call, row in ROWS.items():
+        if row.right.startswith("MAY_") and row.kind in ("READ", "WRITE"):
+            fields = openapi.fields(success(operations[call]))
+            assert not fields or "ignored" in fields, call
+
+
 def test_no_schema_has_a_name_that_generators_need(operations, document):
     schemas = set(document["components"]["schemas"])
     calls = [one["operationId"][0].upper() + one["operationId"][1:] for one in operations.values()]

@@ -205,7 +205,7 @@ static bool api_keys_take_hash(struct request *request, const struct json_value 
     if (!json_text(value, &text) || !hash_parse_hex(text, *out, SHA256_BYTES)) {
         *out = NULL;
         return unknown_fields_tolerate(
-            request, "'hash' must be 64 hex digits, as in /admin/api/list?hashes=true");
+            request, "hash", "'hash' must be 64 hex digits, as in /admin/api/list?hashes=true");
     }
     const struct token_id id = token_id_of(*out);
     struct api_keys_id_check check = {.hash = *out};
@@ -541,7 +541,7 @@ static bool api_keys_take_hashes(struct request *request, bool *out)
     const bool is_given = query_find(&request->query, "hashes", &text);
     *out = is_given && slice_equal(text, slice_text("true"));
     return !is_given || *out || slice_equal(text, slice_text("false")) ||
-           unknown_fields_tolerate(request, "'hashes' must be 'true' or 'false'");
+           unknown_fields_tolerate(request, "hashes", "'hashes' must be 'true' or 'false'");
 }
 
 /* NULL after a refusal. If the last step was not valid, which is rare, the list starts again from

@@ -77,9 +77,10 @@ bool batches_take_part(struct request *request, struct command *push)
     if (!json_text(batch, &name) || name.len == 0 || name.len > LIMIT_KEY_BYTES ||
         memchr(name.data, '\0', name.len) != NULL)
         return unknown_fields_tolerate(
-            request, "'batch' must be the name of a batch: 1 to 480 bytes without NUL");
+            request, "batch", "'batch' must be the name of a batch: 1 to 480 bytes without NUL");
     if (!unknown_fields_need_level(request, BATCHES_LEVEL))
-        return unknown_fields_tolerate_upgrade(request, "'batch' needs 1.0.0 on all nodes");
+        return unknown_fields_tolerate_upgrade(request, "batch",
+                                               "'batch' needs 1.0.0 on all nodes");
     if (push->unique.len > 0) {
         request_refuse(request, REPLY_BAD_REQUEST,
                        "a push with 'batch' cannot have 'unique': each part is a new job");

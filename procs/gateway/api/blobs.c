@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/utf8.h"
+#include "base/version.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/cluster/pieces.h"
@@ -19,6 +20,7 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/apikeys.h"
 #include "procs/gateway/request/hold.h"
+#include "procs/gateway/request/ignored.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
 #include "shm/blobs.h"
@@ -90,8 +92,13 @@ static bool blobs_take_headers(struct request *request, struct command *blob)
     const bool are_kept =
         board_level(request->shared->board) >= command_level(COMMAND_BLOB_PUT_HEADERS);
     struct slice disposition = {0}, cache_control = {0};
-    if (!are_kept && !request->is_strict)
+    if (!are_kept && !request->is_strict) {
+        if (http_header(request->http, "content-disposition").len > 0)
+            ignored_add_level(request, "Content-Disposition", BLOB_HEADERS_LEVEL);
+        if (http_header(request->http, "cache-control").len > 0)
+            ignored_add_level(request, "Cache-Control", BLOB_HEADERS_LEVEL);
         return true;
+    }
     if (!blobs_take_header(request, "content-disposition", false, &disposition) ||
         !blobs_take_header(request, "cache-control", true, &cache_control))
         return false;
@@ -133,6 +140,18 @@ static bool blob_put_refuse(struct request *request, const char *message)
     return false;
 }
 
+static bool blob_put_take_digests(struct request *request, struct digests **out)
+{
+    const char *header, *wrong = digests_begin(request->http, out);
+    if (wrong != NULL)
+        return blob_put_refuse(request, wrong);
+    const char *unchecked = digests_find_unchecked(*out, request->http, &header);
+    if (unchecked == NULL)
+        return true;
+    ignored_add(request, header, unchecked);
+    return !request->is_strict || blob_put_refuse(request, unchecked);
+}
+
 /* The outcome of the upload becomes the answer. `ready` gets the request. */
 static bool blob_put_begin(struct request *request, const struct command *blob,
                            void (*ready)(void *arg))
@@ -142,10 +161,7 @@ static bool blob_put_begin(struct request *request, const struct command *blob,
         .blob = *blob,
         .owner = {request_timeout_ms(request), write_on_outcome, request},
         .ready = ready};
-    const char *wrong = digests_begin(request->http, request->is_strict, &put->digests);
-    if (wrong != NULL)
-        return blob_put_refuse(request, wrong);
-    if (!write_is_possible(request, PROC_STORAGE))
+    if (!blob_put_take_digests(request, &put->digests) || !write_is_possible(request, PROC_STORAGE))
         return false;
     request->may_wait = true;
     int error = blob_upload_begin(&request->shared->pieces, &params, &put->upload);

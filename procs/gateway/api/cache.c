@@ -114,7 +114,7 @@ void call_cache_set(struct request *request)
     const enum command_operation evictable = command.operation == COMMAND_CACHE_SET
                                                  ? COMMAND_CACHE_SET_EVICTABLE
                                                  : COMMAND_CACHE_SETNX_EVICTABLE;
-    if (command.evicts && write_takes_hint(request, command_level(evictable)))
+    if (command.evicts && write_takes_hint(request, "evict", command_level(evictable)))
         command.operation = evictable;
     write_propose(request, &command);
 }

@@ -90,7 +90,8 @@ static int consumer_groups_count_jobs(struct map *map, MDB_txn *txn, void *arg)
 
 void consumer_groups_publish(struct request *request, struct command *publish)
 {
-    const bool follows_up = publish->follows_up && write_takes_hint(request, ADMISSION_LEVEL);
+    const bool follows_up =
+        publish->follows_up && write_takes_hint(request, "follow_up", ADMISSION_LEVEL);
     const enum command_operation operation = publish->headers.len > 0 ? COMMAND_GROUP_PUSH_OPTIONS
                                              : follows_up             ? COMMAND_GROUP_PUSH_FOLLOW_UP
                                                                       : COMMAND_GROUP_PUSH;

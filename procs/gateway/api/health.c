@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/ignored.h"
 
 /* Adds what the token may do. The name does not show that: an API key may be called "root". */
 static void health_put_access(struct buf *out, const struct identity *who)
@@ -86,10 +87,13 @@ static bool health_check_role(struct request *request)
     if (!query_find(&request->query, "role", &role) || role.len == 0)
         return true;
     const bool is_known = slice_equal(role, slice_text("leader"));
-    if (!is_known && !request->is_strict) /* earlier releases ignored the parameter */
+    const char *mistake = "'role' must be 'leader'";
+    if (!is_known && !request->is_strict) { /* earlier releases ignored the parameter */
+        ignored_add(request, "role", mistake);
         return true;
+    }
     if (!is_known)
-        request_refuse(request, REPLY_BAD_REQUEST, "'role' must be 'leader'");
+        request_refuse(request, REPLY_BAD_REQUEST, mistake);
     else if (board_read_lease(request->shared->board, &lease) != 0 ||
              lease.role != BOARD_ROLE_LEADER)
         request_refuse(request, REPLY_NO_LEADER, "this node is not the leader");

@@ -342,8 +342,8 @@ static bool jobs_take_completed(struct request *request, struct command *command
     if (completed == NULL || json_is(completed, JSON_KIND_FALSE))
         return true;
     if (!json_is(completed, JSON_KIND_TRUE))
-        return unknown_fields_tolerate(request, "'completed' must be true or false");
-    if (write_takes_hint(request, QUEUE_COUNTERS_LEVEL))
+        return unknown_fields_tolerate(request, "completed", "'completed' must be true or false");
+    if (write_takes_hint(request, "completed", QUEUE_COUNTERS_LEVEL))
         command->operation = COMMAND_QUEUE_COMPLETE;
     return true;
 }

@@ -9,6 +9,7 @@
 #include "base/version.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/ignored.h"
 #include "procs/gateway/request/params.h"
 
 #define LEASES_INDEX_BYTES 8
@@ -101,10 +102,13 @@ void call_leases_nack(struct request *request)
         return;
     }
     command.refunds = !counts;
+    const uint32_t error_level = command_level(COMMAND_QUEUE_NACK_ERROR);
+    const bool keeps_error = board_level(request->shared->board) >= error_level;
+    if (command.error.len > 0 && !keeps_error)
+        ignored_add_level(request, "error", error_level);
     if (is_dead)
         command.operation = COMMAND_QUEUE_NACK_DEAD;
-    else if (command.error.len > 0 &&
-             board_level(request->shared->board) >= command_level(COMMAND_QUEUE_NACK_ERROR))
+    else if (command.error.len > 0 && keeps_error)
         command.operation = COMMAND_QUEUE_NACK_ERROR;
     else if (command.refunds)
         command.operation = COMMAND_QUEUE_NACK_REFUND;

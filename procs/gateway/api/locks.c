@@ -205,10 +205,10 @@ void call_locks_refused(struct request *request, const struct inflight_outcome *
     uint64_t ttl_ms = bytes_get_u64(detail);
     ttl_ms -= request->write.age_ms < ttl_ms ? request->write.age_ms : ttl_ms;
     request_refuse(request, REPLY_CONFLICT_HELD, "somebody else holds the lock");
-    struct buf *out = request_reopen_refusal(request);
+    struct buf *out = response_reopen(request);
     json_put_string(out, "owner", slice_of(detail + 8, outcome->detail.len - 8));
     json_put_seconds(out, "ttl", ttl_ms);
-    request_close_refusal(request);
+    response_close(request);
 }
 
 void call_locks_renewed(struct request *request, const struct inflight_outcome *outcome)

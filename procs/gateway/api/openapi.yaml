@@ -171,12 +171,27 @@ components:
     RaftAddress: &RaftAddress
       {type: string, minLength: 1, maxLength: 271, description: 'host:port of a `raftBinding`.'}
 
+    Ignored: &Ignored
+      x-since: 1.1.0
+      description: >-
+        What the call has succeeded without, because it was invalid, misspelt, or too new for the
+        cluster. Only the response of a call that is not strict has it, and it is never empty.
+      type: array
+      items:
+        title: IgnoredField
+        type: object
+        required: [field, reason]
+        properties:
+          field: {type: string, description: 'The name of a field, parameter or header.'}
+          reason: {type: string, description: For people. It may change.}
+
     Keyed: &Keyed {type: object, required: [key], properties: {key: *Key}}
     Item: &Item
       type: object
       required: [key, value]
       properties: {key: *Key, value: *Value, encoding: *Encoding}
-    Indexed: &Indexed {type: object, required: [index], properties: {index: *Index}}
+    Indexed: &Indexed
+      {type: object, required: [index], properties: {index: *Index, ignored: *Ignored}}
     Done:  # nothing refers to it, but generated clients have its name
       type: object
       properties: &done
@@ -186,6 +201,7 @@ components:
       required: [data]
       properties:
         next: {type: string, description: Present exactly if more follows. Send it as `after`.}
+        ignored: *Ignored
 
     LockCondition: &LockCondition
       x-since: 0.4.0
@@ -418,7 +434,7 @@ components:
             title: Status
             type: object
             required: [status]
-            properties: {status: {title: OkStatus, type: string, enum: [ok]}}
+            properties: {status: {title: OkStatus, type: string, enum: [ok]}, ignored: *Ignored}
     WrittenWithoutKey: &WrittenWithoutKey {<<: *Written, headers: *read_headers}
 
     BadRequest: &BadRequest
@@ -594,7 +610,7 @@ paths:
                 title: StoredValue
                 type: object
                 required: [data, index]
-                properties: {data: *Value, encoding: *Encoding, index: *Index}
+                properties: {data: *Value, encoding: *Encoding, index: *Index, ignored: *Ignored}
             application/octet-stream: {schema: *bytes}
         '404': *NotFound
   /iterate/prefix:
@@ -841,7 +857,8 @@ paths:
                 title: CacheEntry
                 type: object
                 required: [data, ttl]
-                properties: {data: *Value, encoding: *Encoding, ttl: *Seconds, evict: *Evict}
+                properties: {data: *Value, encoding: *Encoding, ttl: *Seconds, evict: *Evict,
+                             ignored: *Ignored}
             application/octet-stream: {schema: *bytes}
         '404': *NotFound
   /cache/iterate/prefix:
@@ -978,6 +995,7 @@ paths:
                                x-since: 0.2.0}
                   index: {<<: *Count, description: Its last write. Only in a transaction.,
                           x-since: 0.3.0}
+                  ignored: *Ignored
   /atomic/iterate/prefix:
     get:
       <<: *list_with_values
@@ -1051,6 +1069,7 @@ paths:
                             {data: *Value, encoding: *Encoding, index: *Index, ttl: *Seconds,
                              evict: *Evict, key: *Key, value: *Count, text: *text}
                         - {type: 'null'}
+                  ignored: *Ignored
   /atomic/add:
     post:
       <<: *write
@@ -1144,7 +1163,7 @@ paths:
                 title: Acquisition
                 type: object
                 required: [key, fence, ttl]
-                properties: {key: *Key, fence: *Fence, ttl: *Seconds}
+                properties: {key: *Key, fence: *Fence, ttl: *Seconds, ignored: *Ignored}
         '409':
           description: The lock is not free. LOCK_LOST means that a retried request came too late.
           content: {application/json: {schema: {title: HeldError, allOf: [*Error], properties: {
@@ -1232,6 +1251,7 @@ paths:
                       type: object
                       required: [owner, fence, ttl]
                       properties: {owner: {type: string}, fence: *Fence, ttl: *Seconds}
+                  ignored: *Ignored
   /lock/list:
     get:
       <<: *list
@@ -1416,6 +1436,7 @@ paths:
                 properties: &popped
                   items: {type: array, items: *PoppedItem, description: If the pop has `count`.,
                           x-since: 0.2.0}
+                  ignored: *Ignored
         '404': *NoItem
         '409':
           description: A retried request has taken the place of this one in the line.
@@ -1682,6 +1703,7 @@ paths:
                                 x-since: 0.10.0}
                   timed_runs: *queue_counter
                   waiting: {<<: *Count, description: Pops that wait now., x-since: 0.10.0}
+                  ignored: *Ignored
         '404': *NoQueue
   /queue/peek:
     get:
@@ -1699,7 +1721,8 @@ paths:
                 title: PeekedItem
                 type: object
                 required: [key, value]
-                properties: {key: *Key, value: *Value, encoding: *Encoding, headers: *JobHeaders}
+                properties: {key: *Key, value: *Value, encoding: *Encoding, headers: *JobHeaders,
+                             ignored: *Ignored}
         '404': *NoItem
   /queue/list:
     get:
@@ -1803,6 +1826,7 @@ paths:
                   succeeded: *Count
                   failed: *Count
                   ended_ago: {<<: *Seconds, description: Since it has ended.}
+                  ignored: *Ignored
         '404': *NotFound
   /queue/batch/list:
     get:
@@ -2569,7 +2593,7 @@ paths:
                 title: Aliases
                 type: object
                 required: [aliases]
-                properties: {aliases: {type: array, items: *ApiKeyId}}
+                properties: {aliases: {type: array, items: *ApiKeyId}, ignored: *Ignored}
   /alias/delete:
     post:
       security: *main_key
@@ -2651,6 +2675,7 @@ paths:
                                  rate_per_second_data_limit: *limit,
                                  rate_per_second_event_limit: *limit}
                   max_limits: *GoLimits
+                  ignored: *Ignored
         '404': *NotFound
 
   # ---- cluster ---------------------------------------------------------------------------------
@@ -3075,7 +3100,7 @@ paths:
                 title: GoEntities
                 type: object
                 required: [entities]
-                properties: {entities: {type: array, items: *GoEntity}}
+                properties: {entities: {type: array, items: *GoEntity}, ignored: *Ignored}
   /blob/set:
     post:
       <<: *write

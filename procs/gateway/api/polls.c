@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/hold.h"
+#include "procs/gateway/request/ignored.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/phases.h"
 
@@ -85,6 +86,8 @@ static void poll_begin(struct request *request)
 
 /* ---- reading ---- */
 
+static const char poll_in_pipeline[] = "'wait' must be 0: a pipeline cannot wait";
+
 bool poll_is_wanted(const struct request *request)
 {
     struct slice text;
@@ -99,9 +102,13 @@ static uint64_t poll_take_wait_ms(struct request *request, enum change_of of)
     const struct params_seconds wanted = {"wait", "the limit", 0, LIMIT_QUEUE_WAIT_MS,
                                           REPLY_BAD_REQUEST};
     uint64_t wait_ms;
-    if (of == CHANGE_OF_CACHE && !request->is_strict)
-        return request->outer == NULL ? params_query_seconds_capped(request, &wanted) : 0;
-    return params_query_seconds(request, &wanted, &wait_ms) ? wait_ms : 0;
+    if (of != CHANGE_OF_CACHE || request->is_strict)
+        return params_query_seconds(request, &wanted, &wait_ms) ? wait_ms : 0;
+    wait_ms = params_query_seconds_capped(request, &wanted);
+    if (wait_ms == 0 || request->outer == NULL)
+        return wait_ms;
+    ignored_add(request, wanted.name, poll_in_pipeline);
+    return 0;
 }
 
 /* Takes `after` and `wait` when the request reads for the first time. NULL after a refusal, and for
@@ -120,7 +127,7 @@ static struct poll *poll_take(struct request *request, const struct poll_finding
     if (wait_ms == 0 || (needs_after && !query_find(&request->query, "after", &text)))
         return NULL;
     if (request->outer != NULL) {
-        request_refuse(request, REPLY_BAD_REQUEST, "'wait' must be 0: a pipeline cannot wait");
+        request_refuse(request, REPLY_BAD_REQUEST, poll_in_pipeline);
         return NULL;
     }
     struct poll *poll = http_alloc(request->http, sizeof(*poll));

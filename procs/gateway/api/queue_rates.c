@@ -3,6 +3,7 @@
 #include "procs/gateway/api/queue_rates.h"
 
 #include "base/version.h"
+#include "procs/gateway/request/ignored.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
 
@@ -46,10 +47,14 @@ static bool queue_rates_take_limit(struct request *request, struct command *comm
     if (limit == NULL && per == NULL)
         return true;
     const char *mistake = queue_rates_find_mistake(limit, per);
-    if (mistake != NULL)
-        return unknown_fields_tolerate(request, mistake);
-    if (!unknown_fields_need_level(request, RATE_LIMIT_LEVEL))
-        return unknown_fields_tolerate_upgrade(request, "'rate_limit' needs 1.0.0 on all nodes");
+    if (mistake != NULL || !unknown_fields_need_level(request, RATE_LIMIT_LEVEL)) {
+        const char *reason = mistake != NULL ? mistake : "'rate_limit' needs 1.0.0 on all nodes";
+        const char *field = limit != NULL ? "rate_limit" : queue_rates_per.name;
+        if (per != NULL) /* neither field counts without the other */
+            ignored_add(request, queue_rates_per.name, reason);
+        return mistake != NULL ? unknown_fields_tolerate(request, field, reason)
+                               : unknown_fields_tolerate_upgrade(request, field, reason);
+    }
     command->rate_limit = limit->integer > 0 ? (uint64_t)limit->integer : QUEUE_RATE_ANY;
     return limit->integer == 0 ||
            params_seconds(request, body, &queue_rates_per, &command->rate_ms);
@@ -63,9 +68,10 @@ static bool queue_rates_take_pause(struct request *request, struct command *comm
         return true;
     if (!queue_rates_is_within(pause, &queue_rates_pause))
         return unknown_fields_tolerate(
-            request, "'pause_for' must be a number of seconds, from 0 to 31 days");
+            request, "pause_for", "'pause_for' must be a number of seconds, from 0 to 31 days");
     if (!unknown_fields_need_level(request, RATE_LIMIT_LEVEL))
-        return unknown_fields_tolerate_upgrade(request, "'pause_for' needs 1.0.0 on all nodes");
+        return unknown_fields_tolerate_upgrade(request, "pause_for",
+                                               "'pause_for' needs 1.0.0 on all nodes");
     return params_seconds(request, body, &queue_rates_pause, &command->pause_ms);
 }
 

@@ -47,6 +47,7 @@ struct transaction_command {
     const struct json_value *object;
     struct slice key;
     const struct command *companion; /* set if a call has one; otherwise NULL */
+    struct ignored *ignored;
     enum proc worker;
     unsigned place; /* index of the call in the client's list */
     unsigned items;
@@ -183,7 +184,9 @@ static void transactions_answer_call(struct request *call, const struct request 
     call->write.key = taken->key;
     call->write.items = taken->items;
     call->write.is_list = taken->is_list;
+    call->ignored = taken->ignored;
     write_show_outcome(call, outcome);
+    response_add_ignored(call);
 }
 
 /* Takes the next detail off the list of the command's worker. */
@@ -253,6 +256,7 @@ static void transactions_answer_write(struct request *request, uint64_t index,
     for (unsigned i = 0; has_checks && i < transaction->answered && error == 0; i++)
         error = transactions_next_outcome(&transaction->commands[i], results, &outcome);
     request->write.key = transaction->commands[transaction->answered - 1].key;
+    request->ignored = transaction->commands[transaction->answered - 1].ignored;
     if (error == 0)
         write_show_outcome(request, &outcome);
     else
@@ -483,6 +487,7 @@ static bool transactions_add(struct transaction *transaction, struct request *ca
                                                 .object = call->call,
                                                 .key = call->write.key,
                                                 .companion = call->write.companion,
+                                                .ignored = call->ignored,
                                                 .worker = route->worker,
                                                 .place = transaction->calls,
                                                 .items = call->write.items,

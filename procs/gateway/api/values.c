@@ -53,8 +53,8 @@ static int values_refuse_absent(struct request *request, struct map *map, MDB_tx
     if (error != 0)
         return error;
     request_refuse_absent(request, key);
-    json_put_uint(request_reopen_refusal(request), "index", state_index);
-    request_close_refusal(request);
+    json_put_uint(response_reopen(request), "index", state_index);
+    response_close(request);
     return 0;
 }
 

@@ -95,24 +95,29 @@ static bool digests_are_in_trailer(const h2o_req_t *http)
     return false;
 }
 
-static const char *digests_take_headers(struct digests *digests, const h2o_req_t *http,
-                                        bool is_strict)
+static const char *digests_take_headers(struct digests *digests, const h2o_req_t *http)
 {
     struct slice text;
-    bool has_dictionary = false;
     for (ssize_t at = -1; http_next_header(http, "content-md5", &at, &text);) {
         if (!digest_announce(&digests->md5, text))
             return "Content-MD5 must be one MD5 of 16 bytes, in base64 and not in hex";
     }
     for (ssize_t at = -1; http_next_header(http, "content-digest", &at, &text);) {
-        has_dictionary = true;
         if (!digests_take_dictionary(digests, text))
             return "Content-Digest must look like sha-256=:<32 bytes in base64>:, and have one "
                    "such digest (RFC 9530)";
     }
-    if (is_strict && has_dictionary && !digests->sha256.is_announced)
+    return NULL;
+}
+
+const char *digests_find_unchecked(const struct digests *digests, const h2o_req_t *http,
+                                   const char **header)
+{
+    *header = "Content-Digest";
+    if (http_header(http, "content-digest").data != NULL && !digests->sha256.is_announced)
         return "Content-Digest has no sha-256, and other algorithms are not checked";
-    if (is_strict && digests_are_in_trailer(http))
+    *header = "Trailer";
+    if (digests_are_in_trailer(http))
         return "a digest in a trailer is not checked; send it as a header";
     return NULL;
 }
@@ -124,12 +129,12 @@ static void digests_free(void *arg)
     hash_sum_end(&digests->md5.sum, NULL);
 }
 
-const char *digests_begin(h2o_req_t *http, bool is_strict, struct digests **out)
+const char *digests_begin(h2o_req_t *http, struct digests **out)
 {
     struct digests *digests = h2o_mem_alloc_shared(&http->pool, sizeof(*digests), digests_free);
     *digests = (struct digests){.sha256.len = SHA256_BYTES, .md5.len = MD5_BYTES};
     *out = digests;
-    const char *wrong = digests_take_headers(digests, http, is_strict);
+    const char *wrong = digests_take_headers(digests, http);
     if (wrong != NULL)
         return wrong;
     if (digests->md5.is_announced && (digests->md5.sum = hash_sum_begin_md5()) == NULL)

@@ -11,6 +11,7 @@
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/audit.h"
+#include "procs/gateway/request/ignored.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/unread.h"
 #include "procs/gateway/streams/websocket.h"
@@ -88,6 +89,23 @@ void response_ok_raw(struct request *request, struct slice value, uint64_t versi
     request->verdict = REQUEST_ANSWERED;
 }
 
+struct buf *response_reopen(struct request *request)
+{
+    struct buf *out = response_begin(request);
+    buf_append(out, request->reply.body.base, request->reply.body.len - 1); /* without the brace */
+    return out;
+}
+
+void response_close(struct request *request)
+{
+    struct reply longer;
+    CHECK(json_end(&request->shared->answer) == 0);
+    reply_seal(&longer, request->http, request->reply.status, &request->shared->answer);
+    reply_drop(&request->reply);
+    request->reply.body = longer.body;
+    request->reply.buffer = longer.buffer;
+}
+
 /* ---- refusals ---- */
 
 void request_refuse_about(struct request *request, enum reply_error error, const char *before,
@@ -109,27 +127,12 @@ void request_refuse_absent(struct request *request, struct slice key)
     request_refuse_about(request, REPLY_NOT_FOUND_KEY, "key '", key, "' does not exist");
 }
 
-struct buf *request_reopen_refusal(struct request *request)
-{
-    struct buf *out = response_begin(request);
-    buf_append(out, request->reply.body.base, request->reply.body.len - 1); /* without the brace */
-    return out;
-}
-
-void request_close_refusal(struct request *request)
-{
-    struct reply longer;
-    CHECK(json_end(&request->shared->answer) == 0);
-    reply_seal(&longer, request->http, request->reply.status, &request->shared->answer);
-    request->reply.body = longer.body;
-}
-
 void request_refuse_for_call(struct request *request, const struct request *call, unsigned place)
 {
     request->reply = call->reply;
     request->verdict = REQUEST_ANSWERED;
-    json_put_uint(request_reopen_refusal(request), "call", place);
-    request_close_refusal(request);
+    json_put_uint(response_reopen(request), "call", place);
+    response_close(request);
 }
 
 void request_refuse_later(struct request *request, const char *message, uint64_t wait_ns)
@@ -377,8 +380,18 @@ static void response_bound(struct request *request)
     request_refuse_unread(request);
 }
 
+void response_add_ignored(struct request *request)
+{
+    const struct reply *reply = &request->reply;
+    if (request->ignored == NULL || reply->status != 200 || reply->type != NULL || reply->is_stream)
+        return;
+    ignored_put(response_reopen(request), request->ignored);
+    response_close(request);
+}
+
 void response_send(struct request *request)
 {
+    response_add_ignored(request);
     if (request->outer != NULL) {
         request->answered(request->answered_arg, request);
         return;

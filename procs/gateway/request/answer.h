@@ -26,6 +26,10 @@ bool request_put_read(struct request *request, struct buf *out, const char *name
 void response_ok_raw(struct request *request, struct slice value, uint64_t version,
                      const struct reply_header *fields, unsigned count);
 
+/* Write more members of the answer or refusal that was built between these two (json/write.h). */
+struct buf *response_reopen(struct request *request);
+void response_close(struct request *request);
+
 /* ---- refusals ---- */
 
 void request_refuse(struct request *request, enum reply_error error, const char *message);
@@ -47,16 +51,16 @@ void request_refuse_no_leader(struct request *request, const char *why, const ch
 /* Refuses a transaction with the refusal of the call at this place. call may be request. */
 void request_refuse_for_call(struct request *request, const struct request *call, unsigned place);
 
-/* Write more members of the refusal that was built between these two (json/write.h). */
-struct buf *request_reopen_refusal(struct request *request);
-void request_close_refusal(struct request *request);
-
 /* Returns a message if this node was removed or replaced, or belongs to another cluster; else NULL.
  * Waiting for a leader or a change is useless on such a node. */
 const char *request_why_not_member(const struct request_shared *shared);
 bool request_refuse_if_not_member(struct request *request); /* true: it has built a refusal */
 
 /* ---- sending ---- */
+
+/* Adds "ignored" to the answer that was built, if that is a success in JSON. response_send does
+ * this, so only the calls of a transaction need it. */
+void response_add_ignored(struct request *request);
 
 /* Sends the answer that was built. The request may be freed before this returns. */
 void response_send(struct request *request);

@@ -13,6 +13,7 @@
 #include "procs/gateway/http/preconditions.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/answer.h"
+#include "procs/gateway/request/ignored.h"
 #include "procs/gateway/request/unknown_fields.h"
 #include "shm/volatile.h"
 
@@ -287,8 +288,8 @@ static bool params_refuse_seconds(struct request *request, enum reply_error erro
              (double)wanted->max_ms / PARAMS_MS_PER_S);
     request_refuse_about(request, error, "'", slice_text(wanted->name), text);
     if (error == REPLY_TTL_TOO_LONG) {
-        json_put_seconds(request_reopen_refusal(request), "max_ttl", wanted->max_ms);
-        request_close_refusal(request);
+        json_put_seconds(response_reopen(request), "max_ttl", wanted->max_ms);
+        response_close(request);
     }
     return false;
 }
@@ -350,13 +351,14 @@ bool params_query_seconds(struct request *request, const struct params_seconds *
            params_check_seconds(request, params_parse_seconds(text), wanted, out);
 }
 
-uint64_t params_query_seconds_capped(const struct request *request,
-                                     const struct params_seconds *wanted)
+uint64_t params_query_seconds_capped(struct request *request, const struct params_seconds *wanted)
 {
     struct slice text;
     if (!query_find(&request->query, wanted->name, &text))
         return 0;
     const double ms = params_parse_seconds(text) * PARAMS_MS_PER_S;
+    if (ms < 0 && text.len > 0)
+        ignored_add(request, wanted->name, "it must be a number of seconds, 0 or more");
     if (ms > (double)wanted->max_ms)
         return wanted->max_ms;
     return ms > 0 ? (uint64_t)ms : 0;
@@ -567,17 +569,20 @@ bool params_flag(struct request *request, const char *name, bool *out)
 bool params_raw(struct request *request, bool *out)
 {
     struct slice text;
-    if (!request->is_strict) {
-        *out = request->outer == NULL && query_find(&request->query, "raw", &text) &&
-               slice_equal(text, slice_text("true"));
+    *out = false;
+    if (!query_find(&request->query, "raw", &text) || slice_equal(text, slice_text("false")))
         return true;
-    }
-    if (!params_flag(request, "raw", out))
-        return false;
-    if (!*out || request->outer == NULL)
+    const bool is_true = slice_equal(text, slice_text("true"));
+    *out = is_true && request->outer == NULL;
+    if (*out)
         return true;
-    request_refuse(request, REPLY_BAD_REQUEST, "'raw' must be 'false': a pipeline returns JSON");
-    return false;
+    const char *mistake = is_true ? "'raw' must be 'false': a pipeline returns JSON"
+                                  : "'raw' must be 'true' or 'false'";
+    if (request->is_strict)
+        request_refuse(request, REPLY_BAD_REQUEST, mistake);
+    else if (text.len > 0)
+        ignored_add(request, "raw", mistake);
+    return !request->is_strict;
 }
 
 static bool params_take_tags(struct request *request, const char *name, struct slice *out)

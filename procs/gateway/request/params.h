@@ -104,9 +104,8 @@ bool params_seconds(struct request *request, const struct json_value *object,
 /* Like params_seconds, for a parameter of the query; 0 if it is missing. */
 bool params_query_seconds(struct request *request, const struct params_seconds *wanted,
                           uint64_t *out);
-/* Refuses nothing: returns at most max_ms, and 0 for anything but a number of seconds. */
-uint64_t params_query_seconds_capped(const struct request *request,
-                                     const struct params_seconds *wanted);
+/* Refuses nothing: returns at most max_ms. Anything but seconds is listed as ignored, and is 0. */
+uint64_t params_query_seconds_capped(struct request *request, const struct params_seconds *wanted);
 
 /* Finds a field that earlier releases ignored, so that programs may send it unset. Returns NULL
  * for null and, unless the request is strict, for false, 0 and an empty string. */

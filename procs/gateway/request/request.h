@@ -100,6 +100,7 @@ struct request {
     struct long_answer *long_answer; /* the values that the reply leaves out */
     struct unread *unread;           /* unread.h */
     struct audit *audit;             /* audit.h */
+    struct ignored *ignored;         /* ignored.h */
     void *own;                       /* the handler's state, in the request's memory */
 
     struct reply reply;

@@ -14,6 +14,8 @@
 #include "ipc/transaction.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/answer.h"
+#include "procs/gateway/request/ignored.h"
+#include "procs/gateway/request/spelling.h"
 
 #define UNKNOWN_FIELDS_TEXT_BYTES 64
 #define UNKNOWN_FIELDS_LOG_NS (60 * NS_PER_S)
@@ -32,23 +34,6 @@ static bool unknown_fields_is_ttl(struct slice name)
     return false;
 }
 
-/* Whether the names differ only in case, and in at most one missing, added or changed letter. */
-static bool unknown_fields_is_near(struct slice name, const char *wanted)
-{
-    const char *text = name.data;
-    size_t len = strlen(wanted), same = 0;
-    if (name.len + 1 < len || name.len > len + 1)
-        return false;
-    while (same < len && same < name.len && strncasecmp(text + same, wanted + same, 1) == 0)
-        same++;
-    size_t left = name.len - same, wanted_left = len - same;
-    if (left == 0 || wanted_left == 0)
-        return true;
-    left -= name.len >= len;
-    wanted_left -= len >= name.len;
-    return strncasecmp(text + name.len - left, wanted + len - wanted_left, left) == 0;
-}
-
 /* what, after: the message before and after the name. meant: a similar name, or NULL. */
 static bool unknown_fields_refuse_with(struct request *request, const char *what, struct slice name,
                                        const char *after, const char *meant)
@@ -56,12 +41,12 @@ static bool unknown_fields_refuse_with(struct request *request, const char *what
     if (name.len > LIMIT_KEY_BYTES || !utf8_is_valid(name))
         name = slice_text("...");
     request_refuse_about(request, REPLY_BAD_REQUEST, what, name, after);
-    struct buf *out = request_reopen_refusal(request);
+    struct buf *out = response_reopen(request);
     const bool is_field = strcmp(what, UNKNOWN_FIELDS_FIELD) == 0;
     json_put_string(out, is_field ? "unknown_field" : "unknown_parameter", name);
     if (meant != NULL)
         json_put_text(out, "suggestion", meant);
-    request_close_refusal(request);
+    response_close(request);
     return false;
 }
 
@@ -122,7 +107,7 @@ static void unknown_fields_list_fields(const struct request *request,
         unknown_fields_add(taken, UNKNOWN_FIELDS_LIST(field->name));
     if (request->call == NULL || route->kind != ROUTE_READ) /* else they are those of a query */
         unknown_fields_add(taken, route->other_names);
-    if (request->call != NULL)
+    if (request->call != NULL && json_find(request->call, "call") != NULL) /* else it came alone */
         unknown_fields_add(taken, UNKNOWN_FIELDS_LIST("call"));
     if (unknown_fields_takes_value(route) ||
         (route_conditions(route)->key_check != NULL &&
@@ -178,10 +163,70 @@ static bool unknown_fields_check_name(struct request *request, const char *what,
     if (!request->is_strict)
         return true;
     for (; *taken != NULL; taken++) {
-        if (unknown_fields_is_near(name, *taken))
+        if (spelling_is_near(name, *taken))
             return unknown_fields_refuse(request, what, name, *taken);
     }
     return unknown_fields_refuse(request, what, name, NULL);
+}
+
+/* ---- misspellings that are accepted ---- */
+
+/* missing: the names that the call takes, and the request lacks. A "date" beside "data" is the
+ * client's own field. */
+static void unknown_fields_report_name(struct request *request, struct slice name,
+                                       const char *const *missing)
+{
+    char reason[UNKNOWN_FIELDS_TEXT_BYTES];
+    const char *meant = spelling_suggest(name, missing);
+    if (meant == NULL)
+        return;
+    snprintf(reason, sizeof(reason), "unknown name; did you mean '%s'?", meant);
+    ignored_add_unknown(request, name, reason);
+}
+
+static void unknown_fields_report_object(struct request *request, const struct json_value *object,
+                                         const char *const *taken)
+{
+    if (request->is_strict || !json_is(object, JSON_KIND_OBJECT))
+        return;
+    const struct json_value *name = json_first(object), *end = json_next(object);
+    while (name < end && unknown_fields_is_among(name->text, taken))
+        name = json_next(json_next(name));
+    if (name == end)
+        return;
+    struct unknown_fields_names missing = {0};
+    for (const char *const *wanted = taken; *wanted != NULL; wanted++) {
+        if (json_find(object, *wanted) == NULL)
+            unknown_fields_add(&missing, UNKNOWN_FIELDS_LIST(*wanted));
+    }
+    for (; name < end; name = json_next(json_next(name))) {
+        if (!unknown_fields_is_among(name->text, taken))
+            unknown_fields_report_name(request, name->text, missing.names);
+    }
+}
+
+static void unknown_fields_report_body(struct request *request, const struct json_value *object)
+{
+    struct unknown_fields_names taken = {0};
+    unknown_fields_list_fields(request, &taken);
+    unknown_fields_report_object(request, object, taken.names);
+    if (request->call != NULL && request->route->kind == ROUTE_READ &&
+        unknown_fields_is_among(slice_text("raw"), request->route->other_names) &&
+        json_is(json_find(object, "raw"), JSON_KIND_TRUE))
+        ignored_add(request, "raw", "'raw' has no effect: a transaction returns JSON");
+}
+
+static void unknown_fields_report_parameter(struct request *request, struct slice name,
+                                            const char *const *taken)
+{
+    if (unknown_fields_is_among(name, taken))
+        return;
+    struct unknown_fields_names missing = {0};
+    for (struct slice value; *taken != NULL; taken++) {
+        if (!query_find(&request->query, *taken, &value))
+            unknown_fields_add(&missing, UNKNOWN_FIELDS_LIST(*taken));
+    }
+    unknown_fields_report_name(request, name, missing.names);
 }
 
 /* ---- selections ---- */
@@ -222,14 +267,8 @@ static const char *unknown_fields_selection_advice(const struct request *request
 /* Compares without regard to letter case, '_' and '-'. So "dryRun" is among {"dryrun"}. */
 static bool unknown_fields_is_spelt_as(struct slice name, const char *const *words)
 {
-    char letters[UNKNOWN_FIELDS_TEXT_BYTES];
-    size_t len = 0;
-    for (size_t i = 0; i < name.len && name.len <= sizeof(letters); i++) {
-        const uint8_t letter = ((const uint8_t *)name.data)[i];
-        if (letter != '_' && letter != '-')
-            letters[len++] = (char)tolower(letter);
-    }
-    return len > 0 && unknown_fields_is_among(slice_of(letters, len), words);
+    char space[SPELLING_BYTES];
+    return unknown_fields_is_among(spelling_fold(name, space), words);
 }
 
 /* Whether a selection with this value still takes everything. An empty list or key and a limit of 0
@@ -361,11 +400,11 @@ static bool unknown_fields_check_mistake(struct request *request, struct slice n
     bool is_ttl = unknown_fields_is_ttl(name);
     for (const struct write_field *field = route->fields; field->name != NULL; field++) {
         if (field->is_optional && !field->is_added &&
-            (unknown_fields_is_near(name, field->name) ||
+            (spelling_is_near(name, field->name) ||
              (is_ttl && unknown_fields_is_ttl(slice_text(field->name)))))
             return unknown_fields_refuse(request, UNKNOWN_FIELDS_FIELD, name, field->name);
     }
-    if (unknown_fields_is_near(name, WRITE_ENCODING_FIELD) &&
+    if (spelling_is_near(name, WRITE_ENCODING_FIELD) &&
         !slice_equal(name, slice_text(WRITE_ENCODING_FIELD)) && unknown_fields_takes_value(route))
         return unknown_fields_refuse(request, UNKNOWN_FIELDS_FIELD, name, WRITE_ENCODING_FIELD);
     if (!is_ttl || !route_has(route, ROUTE_KEEPS_FOR_EVER))
@@ -387,13 +426,15 @@ bool unknown_fields_check_field(struct request *request, struct slice name)
            unknown_fields_check_name(request, UNKNOWN_FIELDS_FIELD, name, taken.names);
 }
 
+static const char *const unknown_fields_of_item[] = {"key", "value", WRITE_ENCODING_FIELD, NULL};
+
 static bool unknown_fields_check_item_field(struct request *request, struct slice name)
 {
     if (!unknown_fields_is_among(
             name, UNKNOWN_FIELDS_LIST("exists", "old_value", "index", "lock", "fence")))
         return unknown_fields_check_mistake(request, name) &&
                unknown_fields_check_name(request, UNKNOWN_FIELDS_FIELD, name,
-                                         UNKNOWN_FIELDS_LIST("key", "value", WRITE_ENCODING_FIELD));
+                                         unknown_fields_of_item);
     request_refuse_about(request, REPLY_BAD_REQUEST,
                          "an item of a batch cannot have the condition '", name,
                          "': make it a /set in a /transaction");
@@ -416,13 +457,16 @@ static bool unknown_fields_check_each(struct request *request, const struct json
 
 bool unknown_fields_check_body(struct request *request, const struct json_value *object)
 {
-    return route_has(request->route, ROUTE_OWN_FIELDS) ||
-           (unknown_fields_check_each(request, object, unknown_fields_check_field) &&
-            unknown_fields_check_selection(request, request, unknown_fields_selections(request)));
+    if (route_has(request->route, ROUTE_OWN_FIELDS))
+        return true;
+    unknown_fields_report_body(request, object);
+    return unknown_fields_check_each(request, object, unknown_fields_check_field) &&
+           unknown_fields_check_selection(request, request, unknown_fields_selections(request));
 }
 
 bool unknown_fields_check_item(struct request *request, const struct json_value *item)
 {
+    unknown_fields_report_object(request, item, unknown_fields_of_item);
     return unknown_fields_check_each(request, item, unknown_fields_check_item_field);
 }
 
@@ -442,9 +486,9 @@ bool unknown_fields_check_only(struct request *request, const struct json_value 
 /* The optional parameter of this call that may be meant; NULL: none, or it has the right name. */
 static const char *unknown_fields_find_parameter(const struct route *route, struct slice name)
 {
-    const char *meant = unknown_fields_is_near(name, "consistency") ? "consistency" : NULL;
+    const char *meant = spelling_is_near(name, "consistency") ? "consistency" : NULL;
     for (const char *const *wanted = route->parameters; meant == NULL && *wanted != NULL; wanted++)
-        meant = unknown_fields_is_near(name, *wanted) ? *wanted : NULL;
+        meant = spelling_is_near(name, *wanted) ? *wanted : NULL;
     return meant != NULL && slice_equal(name, slice_text(meant)) ? NULL : meant;
 }
 
@@ -467,11 +511,12 @@ bool unknown_fields_check_query(struct request *request)
         }
         if (!unknown_fields_check_name(request, UNKNOWN_FIELDS_PARAMETER, name, taken.names))
             return false;
+        unknown_fields_report_parameter(request, name, taken.names);
     }
     return true;
 }
 
-bool unknown_fields_tolerate(struct request *request, const char *mistake)
+static bool unknown_fields_refuse_or_log(struct request *request, const char *mistake)
 {
     if (request->is_strict) {
         request_refuse(request, REPLY_BAD_REQUEST, mistake);
@@ -484,6 +529,12 @@ bool unknown_fields_tolerate(struct request *request, const char *mistake)
     return true;
 }
 
+bool unknown_fields_tolerate(struct request *request, const char *field, const char *mistake)
+{
+    ignored_add(request, field, mistake);
+    return unknown_fields_refuse_or_log(request, mistake);
+}
+
 bool unknown_fields_need_level(struct request *request, uint32_t level)
 {
     const struct board *board = request->shared->board;
@@ -493,10 +544,10 @@ bool unknown_fields_need_level(struct request *request, uint32_t level)
     return true;
 }
 
-bool unknown_fields_tolerate_upgrade(struct request *request, const char *need)
+bool unknown_fields_tolerate_upgrade(struct request *request, const char *field, const char *need)
 {
     if (!request->is_strict)
-        return unknown_fields_tolerate(request, need);
+        return unknown_fields_tolerate(request, field, need);
     request_refuse_about(request, REPLY_UPGRADE_PENDING, "", slice_text(need),
                          ": upgrade them; nothing was written");
     return false;
@@ -537,7 +588,7 @@ static bool unknown_fields_resembles(struct slice name,
         if (strcasestr(text, *word) != NULL)
             return true;
     }
-    return unknown_fields_is_near(name, restriction->field) ||
+    return spelling_is_near(name, restriction->field) ||
            unknown_fields_is_shuffled(name, restriction->field) ||
            (unknown_fields_is_ttl(name) && unknown_fields_is_ttl(slice_text(restriction->field)));
 }
@@ -546,8 +597,11 @@ static bool unknown_fields_check_stray_limit(struct request *request, struct sli
 {
     static const struct unknown_fields_restriction limit = {"subscribers",
                                                             {"bytes", "per_second", "persecond"}};
-    return !unknown_fields_resembles(name, &limit) ||
-           unknown_fields_tolerate(request, "a limit has no effect outside the object 'limits'");
+    const char *mistake = "a limit has no effect outside the object 'limits'";
+    if (!unknown_fields_resembles(name, &limit))
+        return true;
+    ignored_add_unknown(request, name, mistake);
+    return unknown_fields_refuse_or_log(request, mistake);
 }
 
 static bool unknown_fields_check_restriction(struct request *request, struct slice name,

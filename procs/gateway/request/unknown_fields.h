@@ -9,7 +9,7 @@
  *   added or changed.
  *
  * This list is closed: a field of a later call never joins it, and neither does a field that a call
- * got after its release.
+ * got after its release. Other misspellings are only listed in the response (ignored.h).
  *
  * A write also refuses the conditions that it cannot hold, and a call that takes all keys or items
  * refuses the names that select some in other calls, unless their values narrow nothing. A strict
@@ -43,13 +43,13 @@ bool unknown_fields_check_only(struct request *request, const struct json_value 
                                const char *const *names, const char *advice);
 
 /* For a mistake in a field that an earlier release ignored. Refuses a strict request. Any other one
- * continues without the field, and the log gets a warning. */
-bool unknown_fields_tolerate(struct request *request, const char *mistake);
+ * continues without the field, which its response lists, and the log gets a warning. */
+bool unknown_fields_tolerate(struct request *request, const char *field, const char *mistake);
 /* For such a field that needs this level. False: the cluster is known to be below it. Otherwise the
  * write waits until the node knows the level, so that a restart does not drop the field. */
 bool unknown_fields_need_level(struct request *request, uint32_t level);
 /* Like unknown_fields_tolerate, after that has failed. The refusal is UPGRADE_PENDING. */
-bool unknown_fields_tolerate_upgrade(struct request *request, const char *need);
+bool unknown_fields_tolerate_upgrade(struct request *request, const char *field, const char *need);
 
 /* A new API key with an ignored field could do more than it should. So this also refuses other
  * words for its restrictions, and any unknown field beside one of them. */

@@ -14,6 +14,7 @@
 #include "procs/gateway/request/copying.h"
 #include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/idempotency_key.h"
+#include "procs/gateway/request/ignored.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/phases.h"
 #include "shm/metrics.h"
@@ -99,7 +100,12 @@ static bool write_take_field(struct request *request, const struct write_field *
     const struct json_value *value = field->is_added && field->kind == WRITE_FLAG
                                          ? params_find_added(request, body, field->name)
                                          : json_find(body, field->name);
-    if (value == NULL || (field->is_strict_only && !request->is_strict)) {
+    if (field->is_strict_only && !request->is_strict) {
+        if (params_find_added(request, body, field->name) != NULL)
+            ignored_add(request, field->name, "this field has no effect in a transaction");
+        value = NULL;
+    }
+    if (value == NULL) {
         if (field->is_optional)
             write_take_default(request, field, out);
         else
@@ -173,10 +179,12 @@ bool write_take(struct request *request, struct command *command)
     return false;
 }
 
-bool write_takes_hint(struct request *request, uint32_t level)
+bool write_takes_hint(struct request *request, const char *field, uint32_t level)
 {
-    if (!request->is_strict && board_level(request->shared->board) < level)
+    if (!request->is_strict && board_level(request->shared->board) < level) {
+        ignored_add_level(request, field, level);
         return false;
+    }
     request_need_level(request, level);
     return true;
 }

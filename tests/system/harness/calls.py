@@ -71,3 +71,8 @@ def in_transaction(client, path, body):
 
 
 both_ways = pytest.mark.parametrize("send", [alone, in_transaction])
+
+
+def ignored(result):
+    """The sorted names of the fields that a call has continued without."""
+    return sorted(entry["field"] for entry in result.get("ignored", []))

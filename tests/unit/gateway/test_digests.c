@@ -26,7 +26,7 @@ Test(digests, md5_works_where_fips_is_the_default)
 {
     struct digests *digests;
     cr_assert(EVP_set_default_properties(NULL, "fips=yes"));
-    cr_assert_null(digests_begin(&http, false, &digests));
+    cr_assert_null(digests_begin(&http, &digests));
     digests_add(digests, slice_text("a"));
     digests_add(digests, slice_text("bc"));
     cr_assert_null(digests_end(digests));
@@ -36,7 +36,7 @@ Test(digests, without_md5_the_request_is_refused_and_no_error_is_left_for_tls)
 {
     struct digests *digests;
     cr_assert(EVP_set_default_properties(NULL, "provider=none"));
-    const char *wrong = digests_begin(&http, false, &digests);
+    const char *wrong = digests_begin(&http, &digests);
     cr_assert(wrong != NULL && strstr(wrong, "has no MD5") != NULL);
     cr_assert_eq(ERR_peek_error(), 0);
 }
