@@ -133,13 +133,15 @@ func (c *Client) Update(ctx context.Context, key string, change func(Entry) ([]b
 	}
 }
 
+const rawParameter = "&raw=true"
+
 // getEntry asks for raw values once it has seen a large one, which saves JSON and base64. Pipelines
 // respond with JSON all the same.
 func (c *Client) getEntry(ctx context.Context, path string, of Kind, key string) (Entry, error) {
 	r := &request{method: http.MethodGet, path: path + "?key=" + url.QueryEscape(key), isSmall: true}
 	asksRaw := c.hasReadLarge.Load() && !c.needsJSON.Load()
 	if asksRaw {
-		r.path += "&raw=true"
+		r.path += rawParameter
 	}
 	var data []byte
 	var raw *http.Response
