@@ -8,6 +8,7 @@ import json
 import os
 import pickle
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
@@ -23,6 +24,7 @@ from celery.exceptions import ChordError
 from conformance import proxy as faults
 from insi._net.request import read_request
 from insi._net.session import Session
+from insi.celery import _sources
 from insi.celery._fragments import Reassembler, publish_any_size
 from kombu.exceptions import OperationalError
 
@@ -375,6 +377,22 @@ def test_an_early_task_holds_up_no_other_and_keeps_its_place(db, make_app, setti
     assert [plain.id in job.text for job in queue.items()] == [True]
     queue.now(job.id for job in queue.items("delayed"))
     assert [early.id in job.text for job in queue.items()] == [True, False]
+
+
+@pytest.mark.parametrize("rate_limit", [0, 100])
+def test_a_consumer_that_wastes_turns_warns_once(db, caplog, monkeypatch, rate_limit):
+    monkeypatch.setattr(_sources, "_MAX_WAIT", 0.01)
+    db.queue("texts", rate_limit=rate_limit, rate_per=600).push("task")
+    woken = threading.Semaphore(0)
+    with (
+        contextlib.closing(_sources.Leases(db, "texts", 600, None)) as leases,
+        contextlib.closing(_sources.Jobs(woken.release, leases)) as source,
+    ):
+        for _ in range(2):
+            source.ask(1)
+            assert woken.acquire(timeout=30), "it has popped the task"
+            assert woken.acquire(timeout=30), "it has given the task back"
+    assert caplog.text.count("give that queue its own workers") == bool(rate_limit)
 
 
 def test_a_proxy_that_hides_the_level_fails_no_task_with_an_eta(db, proxy, make_app):

@@ -34,6 +34,9 @@ class Settings:
         known = self._read(session)
         return known is None or any(map(known.get, ("expire_after", "max_leased", "rate_limit")))
 
+    def has_rate_limit(self, session: Session) -> bool:
+        return bool((self._read(session) or {}).get("rate_limit"))
+
     def may_be_last(self, session: Session, attempt: int) -> bool:
         known = self._read(session)
         return known is None or 0 < (known.get("max_attempts") or 0) <= attempt

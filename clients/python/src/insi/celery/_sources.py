@@ -74,7 +74,7 @@ class Leases:
         self._held: dict[str, str] = {}  # the id of each job's lease, or "" if that is lost
         self._etas: dict[str, float] = {}  # by the id of a lease
         self._not_before: dict[str, float] = {}  # when each long lease needs its next renewal
-        self._settings = Settings(name)
+        self._settings, self._has_warned = Settings(name), False
         self._handed_over: set[str] = set()
         self._done: set[str] = set()
         self._removed: dict[str, float] = {}  # done without a lease, and skipped until this time
@@ -160,6 +160,16 @@ class Leases:
             run(refusals.retry(send))
         except errors.Error as error:
             log.warning("%d messages return only when their leases end: %r", len(ids), error)
+
+    def warn_of_wasted_turns(self, session: Session) -> None:
+        """Keeping the tasks would be worse: busy workers would later start them in a burst."""
+        if not self._has_warned and self._settings.has_rate_limit(session):
+            self._has_warned = True
+            log.warning(
+                "this worker gave back tasks of %r that it could not start, which wastes turns of"
+                " the queue's rate_limit; give that queue its own workers",
+                self.queue.name,
+            )
 
     def requeue(self, job: str) -> None:
         """Replaces the job by one at the end of the queue, where it cannot block the others.
@@ -364,6 +374,8 @@ class Jobs(Source):
     def _give_back(self) -> None:
         jobs = [message["properties"]["delivery_tag"] for message in iter(self.take, None)]
         self.leases.nack(jobs, counts=False)
+        if jobs and not self._closed.is_set():
+            self.leases.warn_of_wasted_turns(self._session)
 
     def close(self) -> None:
         super().close()
