@@ -17,7 +17,7 @@
 #define METRICS_NAMES (2 * METRICS_SCOPES)
 #define METRICS_QUEUES_READ_OF_SCOPE 2000
 #define METRICS_OLD_MS 60000 /* a job that has waited this long makes its queue urgent */
-#define METRICS_QUEUES 1000  /* this bound and the next hold once more for urgent queues */
+#define METRICS_QUEUES 1000  /* of each class */
 #define METRICS_QUEUES_OF_SCOPE 50
 #define METRICS_LEASES_OF_QUEUE 1000 /* leases that a scrape reads to find the oldest */
 #define METRICS_LEASES 20000         /* in all; the remaining queues then share as many again */
@@ -207,6 +207,15 @@ static const struct {
     [METRICS_QUEUE_TIMED_RUNS] = {"queue_timed_runs_total", "Acks whose run time is known."},
 };
 
+/* Why a queue gets lines. Each class has its own bounds, because a backlog is normal behind a rate
+ * limit, and must not displace a stalled queue. */
+enum metrics_queue_class {
+    METRICS_CLASS_FIRST,   /* it is among the first of its scope */
+    METRICS_CLASS_URGENT,  /* an alert may concern it now */
+    METRICS_CLASS_LIMITED, /* its jobs wait for a rate limit or a pause_for */
+    METRICS_CLASS_NONE     /* it needs no lines */
+};
+
 struct metrics_queue_count {
     unsigned all, of_scope;
 };
@@ -218,7 +227,9 @@ struct metrics_queues {
     struct map *map;
     MDB_txn *txn;
     struct scope scope;
-    struct metrics_queue_count read, usual, urgent; /* the last two have lines */
+    struct metrics_queue_count read, shown[METRICS_CLASS_NONE];
+    unsigned healthy; /* queues of METRICS_CLASS_NONE */
+    unsigned scopes;  /* those with queues, counted until their shares are the smallest */
     unsigned leases_read, leases_end;
     uint64_t since_ms; /* the earliest beginning of a lease of the current queue */
     int error;
@@ -286,18 +297,49 @@ static int metrics_print_held(struct metrics_queues *walk, const struct queue_vi
     return error;
 }
 
-static bool metrics_queues_fit(struct metrics_queue_count count)
+static bool metrics_queues_fit(const struct metrics_queues *walk, enum metrics_queue_class which)
 {
-    return count.all < METRICS_QUEUES && count.of_scope < METRICS_QUEUES_OF_SCOPE;
+    const unsigned share =
+        which == METRICS_CLASS_FIRST ? METRICS_QUEUES_OF_SCOPE : METRICS_QUEUES / walk->scopes;
+    return walk->shown[which].all < METRICS_QUEUES && walk->shown[which].of_scope < share;
 }
 
-/* Whether a later queue of this scope can get lines. */
+/* Whether to read another queue of this scope. */
 static bool metrics_queues_continue(const struct metrics_queues *walk)
 {
+    const unsigned share = MAX(METRICS_QUEUES_READ_OF_SCOPE, METRICS_RECORDS_READ / walk->scopes);
     return walk->error == 0 &&
-           (metrics_queues_fit(walk->usual) ||
-            (metrics_queues_fit(walk->urgent) && walk->read.all < METRICS_RECORDS_READ &&
-             walk->read.of_scope < METRICS_QUEUES_READ_OF_SCOPE));
+           (metrics_queues_fit(walk, METRICS_CLASS_FIRST) ||
+            (walk->read.all < METRICS_RECORDS_READ && walk->read.of_scope < share));
+}
+
+/* A limited queue needs lines even if no job is old, because each postponement restarts `oldest`. */
+static enum metrics_queue_class metrics_classify_queue(const struct queue_view *queue,
+                                                       const struct queues_state *state,
+                                                       bool has_lost_jobs)
+{
+    const bool is_old = MAX(state->oldest_ms, state->oldest_blocked_ms) >= METRICS_OLD_MS;
+    const bool is_limited =
+        state->ready > 0 && (queue->rate.limit != 0 || queue->pause_end_ms != 0);
+    const bool is_excused = is_limited && (state->resumes_in_ms > 0 || state->leased > 0);
+    if (has_lost_jobs || (is_old && !is_excused))
+        return METRICS_CLASS_URGENT;
+    return is_limited ? METRICS_CLASS_LIMITED : METRICS_CLASS_NONE;
+}
+
+/* Counts a queue that was read, and returns whether it gets lines. */
+static bool metrics_admit_queue(struct metrics_queues *walk, enum metrics_queue_class which)
+{
+    walk->read.all++;
+    walk->read.of_scope++;
+    if (metrics_queues_fit(walk, METRICS_CLASS_FIRST))
+        which = METRICS_CLASS_FIRST;
+    walk->healthy += which == METRICS_CLASS_NONE;
+    if (which == METRICS_CLASS_NONE || !metrics_queues_fit(walk, which))
+        return false;
+    walk->shown[which].all++;
+    walk->shown[which].of_scope++;
+    return true;
 }
 
 /* The first queues of each scope get lines, and of the others those that an alert may concern. */
@@ -310,17 +352,11 @@ static bool metrics_print_queue(struct slice key, const struct queue_view *queue
     walk->error = queues_measure(walk->shared->board, walk->map, walk->txn, queue, &state);
     if (walk->error == 0 && queue->dead_len > 0)
         walk->error = queues_count_dead(walk->map, walk->txn, &walk->scope, queue, &dead_letters);
-    walk->read.all++;
-    walk->read.of_scope++;
-    struct metrics_queue_count *count =
-        metrics_queues_fit(walk->usual) ? &walk->usual : &walk->urgent;
     const bool discards = queue->expire_ms != 0 && queue->dead_len == 0;
+    const bool has_lost_jobs = dead_letters > 0 || (discards && queue->discarded > 0);
     if (walk->error != 0 ||
-        (count == &walk->urgent && dead_letters == 0 && !(discards && queue->discarded > 0) &&
-         state.oldest_ms < METRICS_OLD_MS && state.oldest_blocked_ms < METRICS_OLD_MS))
+        !metrics_admit_queue(walk, metrics_classify_queue(queue, &state, has_lost_jobs)))
         return metrics_queues_continue(walk);
-    count->all++;
-    count->of_scope++;
 
     const char *scope = metrics_scope_name(hex, walk->scope.id, &walk->shared->auth);
     char *end = stpcpy(stpcpy(stpcpy(labels, "scope=\""), scope), "\"");
@@ -352,6 +388,27 @@ static bool metrics_print_queue(struct slice key, const struct queue_view *queue
     return metrics_queues_continue(walk);
 }
 
+static unsigned metrics_count_scopes(MDB_txn *txn, MDB_dbi queues, struct scope first)
+{
+    unsigned count = 1;
+    for (struct scope scope = first; count < METRICS_QUEUES / METRICS_QUEUES_OF_SCOPE &&
+                                     key_next_scope(txn, queues, &scope, &scope) == 0;)
+        count++;
+    return count;
+}
+
+static void metrics_print_omitted(const struct metrics_queues *walk, uint64_t queues)
+{
+    uint64_t omitted = queues;
+    for (unsigned i = 0; i < METRICS_CLASS_NONE; i++)
+        omitted -= walk->shown[i].all;
+    metrics_text_gauge(walk->out, "queues_omitted", "Queues that have no lines of their own.",
+                       omitted);
+    metrics_text_gauge(walk->out, "queues_unmonitored",
+                       "Omitted queues that alerts may concern, or that were not read.",
+                       omitted - walk->healthy);
+}
+
 /* It seeks past the other queues of a scope, and visits only scopes that have one. */
 static int metrics_scan_queues(struct map *map, MDB_txn *txn, void *arg)
 {
@@ -362,15 +419,17 @@ static int metrics_scan_queues(struct map *map, MDB_txn *txn, void *arg)
     walk->map = map;
     walk->txn = txn;
     int error = key_next_scope(txn, queues, NULL, &walk->scope);
+    walk->scopes = metrics_count_scopes(txn, queues, walk->scope);
     while (error == 0 && metrics_queues_continue(walk)) {
         error = queue_scan(txn, queues, &walk->scope, none, none, metrics_print_queue, walk);
-        walk->read.of_scope = walk->usual.of_scope = walk->urgent.of_scope = 0;
+        walk->read.of_scope = 0;
+        for (unsigned i = 0; i < METRICS_CLASS_NONE; i++)
+            walk->shown[i].of_scope = 0;
         if (error == 0)
             error = key_next_scope(txn, queues, &walk->scope, &walk->scope);
     }
     if (mdb_stat(txn, queues, &stat) == 0)
-        metrics_text_gauge(walk->out, "queues_omitted", "Queues that have no lines of their own.",
-                           stat.ms_entries - walk->usual.all - walk->urgent.all);
+        metrics_print_omitted(walk, stat.ms_entries);
     return error == E_NOT_FOUND ? 0 : error;
 }
 
