@@ -52,14 +52,15 @@ def promtool(*command):
         ("test", "rules", "tests/monitoring/clusters_test.yml"),
         ("test", "rules", "tests/monitoring/damage_test.yml"),
         ("test", "rules", "tests/monitoring/queues_test.yml"),
+        ("test", "rules", "tests/monitoring/rates_test.yml"),
     ],
-    ids=["syntax", "alerts", "backups", "clusters", "damage", "queues"],
+    ids=["syntax", "alerts", "backups", "clusters", "damage", "queues", "rates"],
 )
 def test_rules(command):
     promtool(*command)
 
 
-@pytest.mark.parametrize("name", ["alerts", "backups", "damage", "queues"])
+@pytest.mark.parametrize("name", ["alerts", "backups", "damage", "queues", "rates"])
 def test_each_case_fires_once_for_each_cluster(name, tmp_path):
     """The clusters are twins, down to the names of their nodes, and differ in one label each."""
     cases = yaml.safe_load(read(f"{binaries.SOURCE}/tests/monitoring/{name}_test.yml"))

@@ -191,6 +191,42 @@ groups:
             Its first item has waited for {{ $value | humanizeDuration }}. Its scope is
             {{ $labels.scope }}. See "Nobody works on a queue" in docs/operations/runbook.md.
 
+      # InsiQueueStalled excuses a queue that a limit or a pause_for holds back. Here its turns keep
+      # coming, but no job succeeds. One long wait is no fault, so long waits count only after
+      # several failures, or when three have begun (the gauge has risen). A long job is left to
+      # InsiJobHangs. The ranges of 5m bridge the scrapes that have omitted the queue.
+      - alert: InsiQueueCompletesNothing
+        expr: >-
+          max by (job, cluster, namespace, service, scope, queue) (
+            max_over_time(insi_queue_resumes_in_seconds[30m]) > 0
+            and max_over_time(insi_queue_completed_total[5m])
+              == max_over_time(insi_queue_completed_total[5m] offset 1h)
+            and ignoring (state) min_over_time(insi_queue_items{state="ready"}[1h]) > 0
+            and (
+              max_over_time(insi_queue_resumes_in_seconds[1h]) < 1200
+              or insi_queue_failed_total - insi_queue_failed_total offset 1h >= 5
+              or changes(insi_queue_resumes_in_seconds[6h])
+                  - resets(insi_queue_resumes_in_seconds[6h]) >= 3
+                and max_over_time(insi_queue_completed_total[5m])
+                  == max_over_time(insi_queue_completed_total[5m] offset 6h)
+            )
+            and on (job, cluster, namespace, service, instance) (
+              insi_raft_is_leader == 1
+              or insi_raft_has_leader == 1
+                unless on (job, cluster, namespace, service) insi_raft_is_leader == 1
+            )
+            unless max_over_time(insi_queue_paused[1h]) == 1
+            unless max_over_time(insi_queue_held_seconds[5m]) > 1800
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-limited-queue-completes-nothing
+          summary: "The queue {{ $labels.queue }} of INSI hands out jobs, but completes none"
+          description: >-
+            Its scope is {{ $labels.scope }}. See "A limited queue completes nothing" in
+            docs/operations/runbook.md.
+
       # A consumer that hangs keeps extending its lease, so no attempt fails and nothing else fires.
       # With very many leases, not every scrape sees the longest one.
       - alert: InsiJobHangs

@@ -1,0 +1,117 @@
+# `promtool test rules` runs this (tests/system/test_monitoring.py): which queues with a rate limit
+# or a pause_for complete nothing.
+rule_files: [../../monitoring/alerts.yml]
+evaluation_interval: 5m
+
+tests:
+  - interval: 5m
+    input_series:
+      - {series: 'insi_raft_is_leader{instance="a"}', values: 1x83}
+      - {series: 'insi_raft_has_leader{instance="b"}', values: 1x83}
+      # Short pauses or turns, and no success. "cured" completes jobs again after 90 minutes.
+      - series: 'insi_queue_items{instance="a",scope="s",queue="stuck",state="ready"}'
+        values: 9x83
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="stuck"}'
+        values: 15x83
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="stuck"}'
+        values: 7x83
+      - series: 'insi_queue_items{instance="a",scope="s",queue="cured",state="ready"}'
+        values: 9x83
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="cured"}'
+        values: 15x83
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="cured"}'
+        values: 7x18 8+1x64
+      # Each turn ends in a pause of an hour.
+      - series: 'insi_queue_items{instance="a",scope="s",queue="hourly pauses",state="ready"}'
+        values: 9x83
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="hourly pauses"}'
+        values: 3600-300x11 3600-300x11 3600-300x11 3600-300x11 3600-300x11 3600-300x11 3600-300x11
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="hourly pauses"}'
+        values: 7x83
+      # The day's turns come after an hour, and all fail.
+      - series: 'insi_queue_items{instance="a",scope="s",queue="daily failures",state="ready"}'
+        values: 9x83
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="daily failures"}'
+        values: 3600-300x11 86400-300x71
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="daily failures"}'
+        values: 7x83
+      - series: 'insi_queue_failed_total{instance="a",scope="s",queue="daily failures"}'
+        values: 0x11 100x71
+      # The others are healthy, or have another alert.
+      - series: 'insi_queue_items{instance="a",scope="s",queue="busy",state="ready"}'
+        values: 9x83
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="busy"}'
+        values: 15x83
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="busy"}'
+        values: 0+50x83
+      - series: 'insi_queue_failed_total{instance="a",scope="s",queue="busy"}'
+        values: 0+9x83
+      - series: 'insi_queue_items{instance="a",scope="s",queue="daily",state="ready"}'
+        values: 9x83
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="daily"}'
+        values: 14400-300x47 86400-300x35
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="daily"}'
+        values: 100x47 200x35
+      - series: 'insi_queue_items{instance="a",scope="s",queue="one failure",state="ready"}'
+        values: 9x83
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="one failure"}'
+        values: 3600-300x11 3600-300x11 3600-300x11 3600-300x11 3600-300x11 3600-300x11 3600-300x11
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="one failure"}'
+        values: 1x23 2x11 3x11 4x11 5x11 6x11
+      - series: 'insi_queue_failed_total{instance="a",scope="s",queue="one failure"}'
+        values: 0x11 1x71
+      - series: 'insi_queue_items{instance="a",scope="s",queue="new backlog",state="ready"}'
+        values: 0x75 9x7
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="new backlog"}'
+        values: 15x83
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="new backlog"}'
+        values: 7x83
+      - series: 'insi_queue_items{instance="a",scope="s",queue="long jobs",state="ready"}'
+        values: 9x83
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="long jobs"}'
+        values: 15x83
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="long jobs"}'
+        values: 7x83
+      - series: 'insi_queue_held_seconds{instance="a",scope="s",queue="long jobs"}'
+        values: 0+300x83
+      - series: 'insi_queue_items{instance="a",scope="s",queue="paused",state="ready"}'
+        values: 9x83
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="paused"}'
+        values: 15x83
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="paused"}'
+        values: 7x83
+      - series: 'insi_queue_paused{instance="a",scope="s",queue="paused"}'
+        values: 0x8 1 0x8 1x64
+      - series: 'insi_queue_items{instance="a",scope="s",queue="deserted",state="ready"}'
+        values: 9x83
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="deserted"}'
+        values: 900-300x3 0x79
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="deserted"}'
+        values: 7x83
+      # Node b is behind.
+      - series: 'insi_queue_items{instance="b",scope="s",queue="busy",state="ready"}'
+        values: 9x83
+      - series: 'insi_queue_resumes_in_seconds{instance="b",scope="s",queue="busy"}'
+        values: 15x83
+      - series: 'insi_queue_completed_total{instance="b",scope="s",queue="busy"}'
+        values: 7x83
+    promql_expr_test:
+      - expr: group by (queue) (max_over_time(ALERTS{alertname="InsiQueueCompletesNothing"}[7h]))
+        eval_time: 410m
+        exp_samples:
+          - {labels: '{queue="stuck"}', value: 1}
+          - {labels: '{queue="cured"}', value: 1}
+          - {labels: '{queue="hourly pauses"}', value: 1}
+          - {labels: '{queue="daily failures"}', value: 1}
+    alert_rule_test:
+      - {eval_time: 55m, alertname: InsiQueueCompletesNothing, exp_alerts: []}
+      - eval_time: 3h
+        alertname: InsiQueueCompletesNothing
+        exp_alerts:
+          - exp_labels: {severity: warning, scope: s, queue: stuck}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-limited-queue-completes-nothing
+              summary: The queue stuck of INSI hands out jobs, but completes none
+              description: >-
+                Its scope is s. See "A limited queue completes nothing" in
+                docs/operations/runbook.md.
