@@ -366,16 +366,20 @@ def _(example: Example, api: Client) -> None:
     example.printed(10)
     until(lambda: lengths(api, "texts") == (2, 0, 0), "the next jobs wait", 30)
     assert example.printed() == [f"sending {number}" for number in range(10)]
-    assert {"rate_limit": 10, "rate_per": 60}.items() <= listed(api, "texts").items()
+    settings = {"rate_limit": 10, "rate_per": 60, "max_attempts": 5, "dead": "texts.dead"}
+    assert settings.items() <= listed(api, "texts").items()
 
 
 @checks("When the provider answers 429")
 def _(example: Example, api: Client) -> None:
-    fill(api, "texts", 200, 429)
+    fill(api, "texts", 429, 200)
     example.start()
     until(lambda: "pause_for" in listed(api, "texts"), "the queue is paused", 30)
-    until(lambda: lengths(api, "texts") == (1, 0, 0), "the job waits", 30)
-    assert [(job["value"], job["attempts"]) for job in api.all_items("texts")] == [("429", 0)]
+    until(lambda: lengths(api, "texts") == (1, 0, 1), "both jobs wait", 30)
+    expect(api.queue_new("texts", paused=False), 200)
+    until(lambda: lengths(api, "texts") == (0, 0, 1), "the other job passes", 30)
+    [job] = api.all_items("texts", state="delayed")
+    assert (job["value"], job["attempts"]) == ("429", 0) and job["due"] > 60
 
 
 @checks("A limit for each customer")
