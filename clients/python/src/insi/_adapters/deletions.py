@@ -3,6 +3,7 @@
 import atexit
 import functools
 import heapq
+import math
 import os
 import threading
 import time
@@ -15,12 +16,12 @@ from .._net.runtime import log, now
 from .._net.session import backoff
 from .._sync import Client, Tx
 from .common import BATCH, in_parts
+from .shut_out import REST, ShutOut
 
 _MAX_KEYS = 100_000
 _RETRY_IN_CALL = 5.0  # seconds between attempts that make a caller wait
 _SHORTEST_PAUSE = 0.1  # seconds; each refusal also costs the client its idle connections
 _LONGEST_REST = 60.0  # seconds after which a refused batch is due again
-_SHUT_OUT = 1.0  # seconds for which a refused probe counts; a cache loses its writes meanwhile
 
 
 def delete_all(db: Client, keys: Sequence[str]) -> None:
@@ -39,7 +40,8 @@ class PendingDeletions:
         self.probes: set[str] = set()
         """Keys that never have a value. Deleting one only shows whether an outage is over."""
         self._db = db
-        self._shut_out_until = 0.0  # 0 again once a call has passed
+        self.shut_out = ShutOut(db)
+        self._failed_at = -math.inf
         self.additions = 0
         """How often keys were added."""
         self._waiting: set[str] = set()  # the keys of `_new` and `_refused` that still count
@@ -102,32 +104,16 @@ class PendingDeletions:
                     self._waiting.difference_update(keys)
                     self.is_down = False  # no deletion may be left to show that
 
-    @property
-    def is_shut_out(self) -> bool:
-        """A proxy seems to refuse everything. If it is a rate limit, more requests prolong that."""
-        return now() < self._shut_out_until
-
-    def note_refusal(self, probe: str) -> None:
-        """Reads a harmless key, to find out whether the proxy refuses more than one request."""
-        if self.is_shut_out:
-            return
-        try:
-            self._db.cache.get(probe)
-        except errors.Error as error:
-            if is_refusal(error):
-                self._shut_out_until = now() + _SHUT_OUT
-                return
-        self.note_success()
-
-    def note_success(self) -> None:
-        """A call has passed, so the proxy does not refuse everything."""
-        self._shut_out_until = 0.0
+    def _is_held_back(self) -> bool:
+        """Deletions add to the program's requests, so they become rarer as a shut-out lasts."""
+        pause = min(max(self.shut_out.age / 10, REST), _LONGEST_REST)
+        return self.shut_out.is_recent and not self.is_down and now() < self._failed_at + pause
 
     def catch_up(self) -> None:
         """Call it before each use of the cache."""
         self._notice_fork()
         while self._waiting and not self._has_thread and now() >= self._retry_at:
-            if not self._delete_some():
+            if self._is_held_back() or not self._delete_some():
                 return
 
     def _run(self) -> None:
@@ -137,13 +123,16 @@ class PendingDeletions:
                 if not self._waiting:
                     self._has_thread = False
                     return
+            if self._is_held_back():
+                time.sleep(REST)
+                continue
             failures = 0 if self._delete_some() else failures + 1
             if failures:
                 time.sleep(self._pause(failures))
 
     def _pause(self, failures: int) -> float:
-        if self._shut_out_until:
-            return _SHUT_OUT
+        if self.shut_out.is_active:
+            return REST
         with self._lock:
             if self.is_down or not self._refused:
                 return backoff(failures)
@@ -184,11 +173,9 @@ class PendingDeletions:
                 for half in filter(None, (left[::2], left[1::2])):
                     heapq.heappush(self._refused, (due, since, half))
         if failure:
-            self._retry_at = now() + _RETRY_IN_CALL
+            self._failed_at, self._retry_at = now(), now() + _RETRY_IN_CALL
             if is_new and not (isinstance(failure, errors.BadResponse) or is_outage(failure)):
                 log.error("cannot delete cache keys that have changed: %r", failure)
-        else:
-            self.note_success()
         return not failure
 
 

@@ -68,6 +68,7 @@ class ObjectCache:
         self._cluster = cluster_for(location, options)
         self.db = self._cluster.db
         self._pending = pending_deletions(self.db)
+        self._shut_out = self._pending.shut_out
         self.prefix = location.prefix + location.database + prefix
         self._max_ttl = max_ttl
         self._evict = evict
@@ -115,7 +116,7 @@ class ObjectCache:
         is_session, has_copy = key and key.is_session, key and key.has_copy
         may_skip = self._ignores_outages and (has_copy or not is_session)
         self._pending.catch_up()
-        if may_skip and (self._pending.is_down or (self._pending.is_shut_out and not insists)):
+        if may_skip and (self._pending.is_down or (not insists and self._rests(changes))):
             self._pending.add(changes)
             return instead
         try:
@@ -124,7 +125,7 @@ class ObjectCache:
             # With a copy, Django only logs the error, and would read the old session.
             if is_refusal(error) and (may_skip or has_copy):
                 if is_outage(error):  # otherwise the address may be wrong, and each call must fail
-                    self._pending.note_refusal(f"{self.prefix}probe")
+                    self._note_refusal(is_read=not (changes or insists))
                 self._delete_after_refusal(changes)
             elif is_outage(error) and (may_skip or has_copy):
                 self._pending.probes.add(probe := f"{self.prefix}#")
@@ -138,9 +139,21 @@ class ObjectCache:
                 log.warning("a proxy has refused a call of the cache: %r", error)
         return instead
 
+    def _rests(self, changes: Sequence[str]) -> bool:
+        """A probe precedes a write, whose refusal would not show whether reads pass again."""
+        if changes and self._shut_out.is_active and not self._shut_out.is_resting:
+            self._shut_out.probe(f"{self.prefix}probe")
+        return self._shut_out.is_resting
+
+    def _note_refusal(self, is_read: bool) -> None:
+        if not self._shut_out.is_active:
+            self._shut_out.probe(f"{self.prefix}probe")
+        elif is_read:
+            self._shut_out.rest()
+
     def _delete_after_refusal(self, keys: Sequence[str]) -> None:
         """Tries at once, because a firewall may refuse only a value, and the process may end soon."""
-        if not self._pending.is_shut_out and any(key not in self._pending for key in keys):
+        if not self._shut_out.is_active and any(key not in self._pending for key in keys):
             with contextlib.suppress(errors.Error):
                 delete_all(self.db, keys)
                 return
@@ -204,16 +217,14 @@ class ObjectCache:
                 return self.db.cache.get(name) is None
             try:
                 self.with_ttl(ttl, lambda ttl: self.db.cache.create(name, data, ttl))
-                is_new = True
             except errors.Conflict:
-                is_new = False
+                return False
             except _CANNOT_STORE as error:
                 if key.is_session:  # Django would try 10,000 other keys
                     raise
                 log.warning("cannot add a cache entry: %r", error)
                 return False
-            self._pending.note_success()  # the entry exists, so it must not read as missing
-            return is_new
+            return True
 
         return self._unless_down(create, False, key, insists=True)
 

@@ -198,7 +198,8 @@ def is_verdict(error: errors.Error, answer: Answer) -> bool:
 class Failures:
     """The failed attempts of one call. They decide whether it continues, and with which error."""
 
-    def __init__(self, request: Request, endpoints: list[str]) -> None:
+    def __init__(self, request: Request, endpoints: list[str], is_wary: bool) -> None:
+        self._is_wary = is_wary  # then the first refusal by a proxy is final
         self.tried: set[str] = set()
         self._moved_from: set[str] = set()
         self._refusals: dict[str, errors.Error] = {}
@@ -277,7 +278,7 @@ class Failures:
     def may_be_stray(self) -> bool:
         """Whether to try again at once, because only one replica of a proxy may refuse the call."""
         are_of_proxies = len(self._refusals) == len(self._endpoints) and not self._token_refusals()
-        is_early = self._refused_attempts < _ATTEMPTS_AT_PROXIES
+        is_early = self._refused_attempts < _ATTEMPTS_AT_PROXIES and not self._is_wary
         return are_of_proxies and is_early and self._request.is_idempotent and self._can_repeat()
 
     def may_hide_success(self, error: errors.Error) -> bool:
@@ -294,6 +295,8 @@ class Failures:
 
     def _is_refused(self, was_served: bool) -> bool:
         """A minority of refusals proves nothing while the other nodes may be electing."""
+        if self._is_wary and len(self._refusals) > len(self._token_refusals()):
+            return True
         if not self._refusals or len(self.tried) < len(self._endpoints):
             return False
         share = len(self._refusals) / len(self._endpoints)

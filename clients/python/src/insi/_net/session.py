@@ -53,6 +53,7 @@ MAX_TIMEOUT = 300.0  # the cluster remembers an idempotency key for ten minutes
 MAX_JOBS_A_CALL = 1000
 _SLOWEST_BYTES_PER_SECOND = 256 * 1024
 _CONNECTIONS = 100  # for short calls, and as many for uploads
+_WARY_CALLS = 10
 _LONGEST_LEVEL_WAIT = 2.0  # seconds
 # By level.
 _RELEASES = {level: f"0.{level + 1}.0" for level in range(3, 10)} | {10: "1.0.0"}
@@ -85,6 +86,8 @@ class _Cluster:
     level: int | None = None
     has_served: bool = False
     """It has accepted the token, so endpoints and token were right once."""
+    served_since_shut_out: float = math.inf
+    """A number of calls; see `note_shut_out`."""
     json_only: set[str] = field(default_factory=set)
     """The endpoints at which a raw read has failed; see `raw_fields`."""
 
@@ -173,6 +176,19 @@ class Session:
         """The node that calls go to."""
         return self._cluster.router.endpoint
 
+    def note_shut_out(self) -> None:
+        """A cache has found that a proxy refuses everything."""
+        self._cluster.served_since_shut_out = 0
+
+    @property
+    def is_shut_out(self) -> bool:
+        return self._cluster.served_since_shut_out == 0
+
+    @property
+    def is_wary(self) -> bool:
+        """Then no refused call is repeated. A rate limit that has just ended would begin again."""
+        return self._cluster.served_since_shut_out < _WARY_CALLS
+
     def _endpoint_for(self, request: Request) -> str:
         router = self._cluster.router
         return router.home if request.stays_home else router.endpoint
@@ -189,6 +205,7 @@ class Session:
     def _count_call(self, request: Request) -> None:
         if request.path != "/healthz":  # it needs no token
             self._cluster.has_served = True
+            self._cluster.served_since_shut_out += 1
         if self._cluster.router.count_call() and not self.closed.is_set():
             self._runtime.spawn_optional(self._cluster.router.check(self._ping))
 
@@ -413,7 +430,7 @@ class Session:
                 else:
                     answer = await self._exchange(endpoint, request, may_move, timeout + extra)
             except NetworkError as failure:
-                failures = failures or Failures(request, self.endpoints)
+                failures = failures or Failures(request, self.endpoints, self.is_wary)
                 failures.add_network_error(endpoint, failure)
                 if failure.moved:  # a long poll may have outlasted the timeout
                     deadline += min(now() - began, request.wait)
@@ -427,7 +444,7 @@ class Session:
                 if request.is_idempotent and is_verdict(error, answer):
                     self._count_call(request)
                     raise error
-                failures = failures or Failures(request, self.endpoints)
+                failures = failures or Failures(request, self.endpoints, self.is_wary)
                 failures.add_answer(endpoint, answer, error)
                 if isinstance(error, final):
                     break
