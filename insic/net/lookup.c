@@ -64,13 +64,15 @@ static void *lookup_run(void *arg)
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
     struct addrinfo *found;
     char addresses[LOOKUP_ADDRESSES_BYTES] = "";
-    if (getaddrinfo(lookup->host, NULL, &hints, &found) == 0) {
+    const int error = getaddrinfo(lookup->host, NULL, &hints, &found);
+    if (error == 0) {
         for (const struct addrinfo *at = found; at; at = at->ai_next)
             lookup_add_address(addresses, at);
         freeaddrinfo(found);
     }
     lookup_lock();
-    memcpy(lookup->addresses, addresses, sizeof(addresses));
+    if (error == 0 || error == EAI_NONAME || error == EAI_NODATA) /* a name server has answered */
+        memcpy(lookup->addresses, addresses, sizeof(addresses));
     lookup->is_running = false;
     lookup->has_result = true;
     lookup->due_ms = clock_boot_ms() + LOOKUP_FRESH_MS;

@@ -4,8 +4,8 @@
  * node may take. libcurl would abandon its lookup with the attempt, so none would ever end. These
  * lookups run in threads that outlive a request, and the first use of one name begins them all.
  *
- * A result is renewed after a minute, or after a failed request. If that takes long, the last
- * result counts meanwhile. A name without addresses is left to libcurl.
+ * A result is renewed after a minute, or after a failed request. If that takes long, or the name
+ * servers fail, the last result still counts. A name without addresses is left to libcurl.
  *
  * The functions are thread-safe, work after a fork, and do nothing for a lookup that is NULL.
  */
@@ -27,7 +27,7 @@ struct lookup *lookup_new(const char *host, unsigned port);
  * caller should call again, or E_TIMEOUT if the patience has ended during this call. */
 int lookup_wait(struct lookup *lookup, uint64_t patience_ms, int wait_ms);
 
-/* Whether the last lookup has ended without an address. */
+/* Whether a lookup has ended, and no address is known. */
 bool lookup_has_failed(struct lookup *lookup);
 
 /* Appends the present result to a list for CURLOPT_RESOLVE, and returns the list. */

@@ -13,7 +13,7 @@ import pytest
 from fake_server import DROP, HANG, FakeServer, answer
 from harness.certificates import Authority
 from harness.client import expect
-from harness.name_server import NameServer
+from harness.name_server import REFUSED, SERVER_FAILURE, NameServer
 from harness.wait import until
 from insic_tool import INSIC, KEY
 
@@ -105,6 +105,30 @@ def test_the_last_address_counts_while_a_later_lookup_hangs(cluster, node, resol
         resolver.first.is_dead = True
         node.restart_worker("gateway", signal.SIGKILL)
         watcher.wait_error("Reconnected")
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("code", [SERVER_FAILURE, REFUSED], ids=hex)
+def test_the_last_address_counts_while_the_name_servers_fail(resolver, code):
+    """Each request is dropped, and so makes a lookup due."""
+    with FakeServer(DROP) as server:
+        flags = *endpoints(server.port, NAMES[:1]), "--key", KEY
+        with resolver.start(*flags, "work", "q", "--", "cat"):
+            until(lambda: server.asked, "it has the address")
+            resolver.first.otherwise = resolver.second.otherwise = code
+            resolver.names.clear()
+            count = len(server.asked)
+            until(lambda: len(server.asked) > count + 3, "further requests arrive")
+
+
+@pytest.mark.root
+def test_a_name_that_no_longer_exists_loses_its_address(resolver):
+    with FakeServer(DROP) as server:
+        flags = *endpoints(server.port, NAMES[:1]), "ready", "--wait", "5s"
+        with resolver.start(*flags) as running:
+            until(lambda: server.asked, "it has the address")
+            resolver.names.clear()
+            assert "Could not resolve" in running.end().error
 
 
 @pytest.mark.root

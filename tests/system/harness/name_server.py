@@ -6,7 +6,7 @@ import threading
 
 HEADER_BYTES = 12
 TYPE_A = b"\0\1"
-ANSWERED, NO_SUCH_NAME = 0x8580, 0x8583
+ANSWERED, SERVER_FAILURE, NO_SUCH_NAME, REFUSED = 0x8580, 0x8582, 0x8583, 0x8585
 
 
 class NameServer:
@@ -15,6 +15,7 @@ class NameServer:
 
     def __init__(self, udp, host):
         self.names, self.is_dead = {}, False
+        self.otherwise = NO_SUCH_NAME  # the answer for other names
         self._socket = udp
         self._socket.bind((host, 53))
         self._thread = threading.Thread(target=self._serve, daemon=True)
@@ -44,5 +45,5 @@ class NameServer:
             # The name of the question, type A, class IN, no time to live, 4 bytes.
             record = struct.pack("!HHHIH", 0xC000 | HEADER_BYTES, 1, 1, 0, 4)
             record += socket.inet_aton(address)
-        counts = struct.pack("!5H", ANSWERED if address else NO_SUCH_NAME, 1, bool(record), 0, 0)
+        counts = struct.pack("!5H", ANSWERED if address else self.otherwise, 1, bool(record), 0, 0)
         return query[:2] + counts + query[HEADER_BYTES : at + 5] + record
