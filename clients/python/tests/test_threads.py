@@ -317,19 +317,21 @@ import ctypes, gevent.monkey, os, sys
 wait = os.wait  # gevent's would not know the child
 gevent.monkey.patch_all()
 import insi
+import gevent.event
 from insi._net.threads import run
 
-db = insi.connect(sys.argv[1])
+db, freed = insi.connect(sys.argv[1]), gevent.event.Event()
 db.get("k")
-places = db._inner._session._calls
+async def hold():
+    freed.wait()
 for _ in range(insi._net.session._CONNECTIONS):
-    run(places.__aenter__())
+    gevent.spawn(run, db._inner._session._calls.run(hold))
 read = gevent.spawn(db.get, "k")
 gevent.sleep(0)
 if ctypes.PyDLL(None).fork():  # without Python's hooks, as in uWSGI
     os._exit(os.waitstatus_to_exitcode(wait()[1]))
 gevent.reinit()
-run(places.__aexit__())
+freed.set()
 read.get(timeout=30)
 """
 
@@ -559,14 +561,14 @@ def test_one_string_is_not_taken_for_a_list_of_its_characters(db):
 def test_a_flag_that_is_set_as_its_first_wait_begins_ends_that_wait(monkeypatch, has_rival):
     flag = ThreadRuntime([], None, {}).flag()
 
-    def overtaken_event():
+    def overtaken_lock():
         monkeypatch.undo()
         if has_rival:
             assert not run(flag.wait(0))
         flag.set()
-        return threading.Event()
+        return threading.Lock()
 
-    monkeypatch.setattr("insi._net.threads.threading", types.SimpleNamespace(Event=overtaken_event))
+    monkeypatch.setattr("insi._net.threads.threading", types.SimpleNamespace(Lock=overtaken_lock))
     assert run(flag.wait(0))
 
 

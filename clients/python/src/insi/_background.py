@@ -112,12 +112,13 @@ class Background(Closing):
         self._ended = session.runtime.flag()
         if session.closed.is_set():
             raise errors.Closed("the client is closed")
-        session.resources[self] = None
-        if is_worker:
-            _workers.add(self)
         try:
+            session.resources[self] = None
+            if is_worker:
+                _workers.add(self)
             session.runtime.spawn(self._run(run))
-        except RuntimeError:  # no thread or event loop: nobody must wait for its end
+        except BaseException:  # the task may never run: nobody must wait for its end
+            self._stop.set()
             self._end()
             raise
 

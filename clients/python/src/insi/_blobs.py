@@ -140,6 +140,10 @@ class Download(Closing):
                     return chunk
             except NetworkError:
                 pass
+            except BaseException as error:
+                if not self._session.runtime.is_cancellation(error):
+                    self._reply.response.close()  # bytes may be lost, so resume from the offset
+                raise
             self._reply.response.close()
             self._session.leave(self._reply.endpoint)
             resumes += 1

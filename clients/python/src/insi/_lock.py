@@ -21,7 +21,11 @@ class Lock(Held):
         """Set once the lock is released, or may belong to somebody else."""
         self._lease = lease
         super().__init__(session)
-        lease.keep()
+
+    def _abandon(self) -> None:
+        """Lets it expire. After an interruption, nobody may be left to release it."""
+        self._lease.end()
+        self._session.resources.pop(self, None)
 
     async def release(self) -> None:
         """Releases the lock. This never fails: a lock that cannot be released expires."""
@@ -43,16 +47,21 @@ class Lock(Held):
 async def acquire(
     session: Session, key: str, ttl: float, wait: float, owner: str | None, limit: int | None
 ) -> Lock:
+    lock: Lock | None = None
+
     async def give_back(late: Json, taken: Json | None) -> None:
         if not taken or late["fence"] != taken["fence"]:
             await session.write("/lock/release", key=key, fence=late["fence"])
 
     async def accept(reply: Reply) -> Lock:
+        nonlocal lock
         fence, expiry = reply.json["fence"], reply.sent + min(reply.json["ttl"], ttl)
         name = {"key": key, "fence": fence}
         lease = Lease(session, f"lock {key!r}", "/lock/renew", name, "ttl", ttl, expiry)
         await lease.confirm()
-        return Lock(session, key, fence, lease)
+        lock = Lock(session, key, fence, lease)
+        lease.keep()
+        return lock
 
     body = present(key=key, ttl=ttl, owner=owner, limit=limit)
     deadline = now() + wait
@@ -63,3 +72,7 @@ async def acquire(
         except (errors.LockLost, errors.Unavailable, errors.OutcomeUnknown):
             if now() >= deadline:  # otherwise the lock was ours, but could not be confirmed
                 raise
+        except BaseException:
+            if lock:
+                lock._abandon()
+            raise

@@ -12,7 +12,7 @@ from . import errors
 from ._background import Closing, is_fatal
 from ._callbacks import run_callback
 from ._net.request import Repeated, read_request
-from ._net.runtime import Mailbox, NetworkError, Runtime, T, log, now
+from ._net.runtime import Coro, NetworkError, Runtime, T, log, now
 from ._net.session import Reply, Session, backoff
 from ._values import Duration, Entry, Json, Kind, Value, decode, kind_name, read_entry, seconds
 
@@ -83,6 +83,22 @@ class _Parser:
                 self._fields = {}
 
 
+class _Reader:
+    """A task that waits for a stream's next item. An interrupted caller may start it twice."""
+
+    def __init__(self, runtime: Runtime) -> None:
+        self.runtime, self.begun, self.ended = runtime, threading.Lock(), runtime.flag()
+        self.outcome: bool | Exception = False
+
+    async def run(self, has_item: Callable[[], Coro[bool]]) -> None:
+        if self.begun.acquire(blocking=False):
+            try:
+                self.outcome = await has_item()
+            except Exception as error:  # noqa: BLE001 (the caller raises it)
+                self.outcome = error
+            self.ended.set()
+
+
 class Stream(Closing, Generic[T]):
     """Yields items through any failover or outage, until it or its client is closed."""
 
@@ -102,7 +118,7 @@ class Stream(Closing, Generic[T]):
         self._reply: Reply | None = None
         self._parser = _Parser()
         self._failures = 0
-        self._reader: tuple[Runtime, Mailbox[bool | Exception]] | None = None
+        self._reader: _Reader | None = None
 
     async def _connect(self) -> None:
         request = read_request(self._path, self._query | {"after": self.cursor, "ping": str(_PING)})
@@ -116,12 +132,15 @@ class Stream(Closing, Generic[T]):
         if reply := self._reply:
             ping = float(reply.response.headers.get("Ping-Interval", _OLD_PING))
             try:
-                chunk = await reply.response.read(2 * ping + 1)
+                if chunk := await reply.response.read(2 * ping + 1):
+                    self._parser.feed(chunk)
+                    return
             except NetworkError:
-                chunk = b""
-            if chunk:
-                self._parser.feed(chunk)
-                return
+                pass
+            except BaseException as error:
+                if not self._session.runtime.is_cancellation(error):
+                    reply.response.close()  # bytes may be lost, so resume from the cursor
+                raise
             reply.response.close()
             self._reply = None
             if not self._stop.is_set():
@@ -164,23 +183,19 @@ class Stream(Closing, Generic[T]):
 
     async def _has_item_within(self, timeout: float | None) -> bool | None:
         """None after `timeout`. A task reads on, because a thread cannot resume a broken read."""
-        runtime = self._session.runtime
-        if not self._reader or self._reader[0] is not runtime:  # a fork has left it behind
+        runtime, reader = self._session.runtime, self._reader
+        if not reader or reader.runtime is not runtime:  # a fork has left it behind
             if timeout is None or (self._parser.messages and self._parser.messages[0][1]):
                 return await self._has_item()
-            self._reader = runtime, runtime.mailbox()
-            runtime.spawn(self._read_into(self._reader[1]))
-        if (outcome := await self._reader[1].get(timeout)) is not None:
-            self._reader = None
-        if isinstance(outcome, Exception):
-            raise outcome
-        return outcome and not self._stop.is_set()
-
-    async def _read_into(self, mailbox: Mailbox[bool | Exception]) -> None:
-        try:
-            mailbox.put(await self._has_item())
-        except Exception as error:  # noqa: BLE001 (the caller raises it)
-            mailbox.put(error)
+            reader = self._reader = _Reader(runtime)
+        if not reader.begun.locked():
+            runtime.spawn(reader.run(self._has_item))
+        if not await reader.ended.wait(timeout):
+            return None
+        self._reader = None
+        if isinstance(reader.outcome, Exception):
+            raise reader.outcome
+        return reader.outcome and not self._stop.is_set()
 
     def _take_item(self) -> T:
         return self._convert(json.loads(self._take_message() or b""), self.cursor or "")
@@ -265,7 +280,7 @@ class Replica:
 
     def __init__(self, stream: Stream[Batch], of: Kind) -> None:
         self.stream = stream
-        self.lock = threading.Lock()
+        self.lock = threading.RLock()
         self.values: dict[str, Value] = {}
         self.index: int | None = None
         self.error: Exception | None = None

@@ -62,7 +62,8 @@ async def wait_in_line(
             outcomes.put((replaced, error))
 
     async def sweep() -> None:
-        while pending and (item := await outcomes.get()):
+        # No request takes this long, but an interruption may have lost one or its outcome.
+        while pending and (item := await outcomes.get(2 * (session.timeout + _TURN))):
             if not isinstance(item[1], str):
                 pending.remove(item[0])
             if isinstance(item[1], Reply):
@@ -80,8 +81,8 @@ async def wait_in_line(
             request = dataclasses.replace(request, wait=turn if is_last else lead)
             latest, due = runtime.flag(), now() + lead
             pending.add(latest)
-            runtime.spawn(send(request, latest))
             try:
+                runtime.spawn(send(request, latest))
                 while item := await outcomes.get(None if is_last else max(due - now(), 0)):
                     flag, outcome = item
                     if isinstance(outcome, str):

@@ -68,11 +68,16 @@ class PendingDeletions:
     def _notice_fork(self) -> None:
         """uWSGI forks without Python's hooks, so the parent's thread would seem alive."""
         if self._pid != os.getpid():
-            self._lock = threading.Lock()
+            self._lock = threading.RLock()
             self._has_thread = False
+            self._start_over()
+            self._pid = os.getpid()
+
+    def _start_over(self) -> None:
+        """Takes back the keys of an attempt that will never end."""
+        with self._lock:
             self._waiting |= self._in_flight
             self._new, self._refused, self._in_flight = self._waiting.copy(), [], set()
-            self._pid = os.getpid()
 
     def add(self, keys: Iterable[str], *, is_down: bool = False) -> None:
         self._notice_fork()
@@ -113,8 +118,12 @@ class PendingDeletions:
         """Call it before each use of the cache."""
         self._notice_fork()
         while self._waiting and not self._has_thread and now() >= self._retry_at:
-            if self._is_held_back() or not self._delete_some():
-                return
+            try:
+                if self._is_held_back() or not self._delete_some():
+                    return
+            except BaseException:
+                self._start_over()
+                raise
 
     def _run(self) -> None:
         failures = 0
@@ -158,7 +167,9 @@ class PendingDeletions:
         failure = None
         try:
             delete_all(self._db, keys)
-        except Exception as error:  # noqa: BLE001 (the keys would be missing for ever)
+        except Exception as error:
+            if not (self._has_thread or isinstance(error, errors.Error)):
+                raise  # the caller's time limit, for example; the thread must survive anything
             failure = error
         with self._lock:
             self.is_down = bool(failure and is_outage(failure) and not is_refusal(failure))

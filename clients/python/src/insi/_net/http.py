@@ -10,6 +10,7 @@ import re
 import select
 import socket
 import ssl
+import sys
 import threading
 import weakref
 import zlib
@@ -20,7 +21,7 @@ from urllib.parse import quote, urlsplit
 import httptools
 
 from .fork import park_inherited_task, private_sockets
-from .runtime import CHUNK_BYTES, CONNECT_TIMEOUT, Exchange, Headers, NetworkError, T
+from .runtime import CHUNK_BYTES, CONNECT_TIMEOUT, Exchange, Headers, NetworkError, T, now
 from .url import Secret
 
 _IDLE_CONNECTIONS = 100
@@ -94,10 +95,13 @@ class _Parser:
             return
         if not self.status:
             self._head += data
+        handled = sys.exception()
         try:
             self._parser.feed_data(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
             self.keeps_alive = False
+            if error.__context__ and error.__context__ is not handled and not self.is_complete:
+                raise error.__context__ from None  # a signal's handler has raised it in a callback
             if not (self.is_complete or self._repair_head()):
                 raise ConnectionError(f"the response is not valid HTTP: {error}") from error
 
@@ -166,10 +170,13 @@ class _Connection:
         try:
             if exchange.patience < timeout:
                 self._set_timeout(exchange.patience)
+                began = now()
                 try:
                     return call(*args)
                 except TimeoutError as error:
-                    if error.errno:  # the system has given the connection up
+                    # The system has given the connection up, or a signal's handler has raised it.
+                    # Then the call may have moved bytes, and must not be repeated.
+                    if error.errno or now() < began + exchange.patience / 2:
                         raise
                 park_inherited_task()
                 exchange.on_silence()
@@ -292,7 +299,7 @@ class Pool:
         self._base = quote(url.path, safe="/%!$&'()*+,;=:@")
         self._idle = collections.deque[_Connection](maxlen=_IDLE_CONNECTIONS)
         self._all = weakref.WeakSet[_Connection]()
-        self._lock = threading.Lock()  # for `_all` and `_is_closed`
+        self._lock = threading.RLock()  # for `_all` and `_is_closed`
         self._is_closed = False
 
     def request(
@@ -402,7 +409,8 @@ class Pool:
     def close(self) -> None:
         """Breaks all connections, also those in use."""
         with self._lock:
-            self._is_closed, connections = True, list(self._all)
+            self._is_closed = True
+            connections = list(self._all)
         for connection in connections:
             connection.interrupt()
         self.drop_idle()

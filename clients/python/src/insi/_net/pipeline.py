@@ -3,7 +3,6 @@
 Only single attempts meet here. So each call keeps its own key, slot, retries and timeout.
 """
 
-import threading
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, TypeAlias
@@ -33,60 +32,65 @@ class _Call:
 class Batcher:
     """The reads, or the writes, that a session sends to one node.
 
-    Nothing bounds it here: the session lets only a limited number of calls begin.
+    Nothing bounds it here: the session lets only a limited number of calls begin. It has no
+    lock, which a signal's handler could find taken: a call belongs to whoever withdraws it.
     """
 
     def __init__(self, runtime: Runtime, closed: Flag, endpoint: str, writes: bool) -> None:
         self._runtime, self._closed = runtime, closed
         self._endpoint, self._writes = endpoint, writes
-        self._lock = threading.Lock()  # for `_waiting`; never held across an await
         self._in_flight: set[object] = set()  # the requests that calls wait for
         self._waiting: list[_Call] = []
         self._missing_until = 0.0
 
     async def send(self, request: Request, post: Send, timeout: float) -> Answer:
         """Makes one attempt of a call through `post`: alone, or as an item of a pipeline."""
-        turn, call = object(), None
-        with self._lock:
-            if not self._waiting and (len(self._in_flight) < _BATCH_FROM or self._is_missing()):
-                self._in_flight.add(turn)
-            else:
-                call = _Call(request.as_item(), now() + timeout, self._runtime.mailbox())
-                is_first = not self._waiting
-                self._waiting.append(call)
-        if call:
-            if answer := await self._wait(call, is_first, post):
+        if self._waiting or (len(self._in_flight) >= _BATCH_FROM and not self._is_missing()):
+            call = _Call(request.as_item(), now() + timeout, self._runtime.mailbox())
+            if answer := await self._wait(call, post):
                 return answer
             timeout = max(call.deadline - now(), 0.001)
-            self._in_flight.add(turn)
+        turn = object()
         try:
+            self._in_flight.add(turn)
             return await post(self._endpoint, request, True, timeout)
         finally:
-            if calls := self._take_waiting(turn):
-                self._flush(calls, post)
+            self._in_flight.discard(turn)
+            if self._waiting:
+                self._flush(post)
 
     def _is_missing(self) -> bool:
         return now() < self._missing_until
 
-    def _take_waiting(self, ended: object = None) -> list[_Call]:
-        with self._lock:
-            self._in_flight.discard(ended)
-            calls, self._waiting = self._waiting, []
-        return calls
+    def _take_waiting(self, calls: list[_Call]) -> None:
+        """Moves them to `calls`. An interruption finds each one in at least one of the lists."""
+        while first := self._waiting[:1]:
+            calls += first
+            if not self._withdraw(first[0]):
+                calls.pop()
 
-    async def _wait(self, call: _Call, is_first: bool, post: Send) -> Answer | None:
+    async def _wait(self, call: _Call, post: Send) -> Answer | None:
         """None if the call has to be sent alone. The first in line watches the time for all."""
         outcome = None
         try:
-            if is_first:
+            self._waiting.append(call)
+            if not self._in_flight:  # the last request has just ended
+                self._flush(post)
+            elif self._waiting[:1] == [call]:
                 outcome = await self._gather(call, post)
+            elif not self._runtime.can_cancel:  # the first one may be in a signal's handler
+                outcome = await call.outcome.get(min(2 * _MAX_WAIT, call.deadline - now()))
+                if outcome is None and call in self._waiting:
+                    self._flush(post)
             outcome = outcome or await call.outcome.get(max(call.deadline - now(), 0))
-        finally:
-            was_sent = outcome is not None or not self._withdraw(call)
-            if is_first and not was_sent:
-                self._flush(self._take_waiting(), post)
-        if isinstance(outcome, Answer):
-            return outcome
+            if isinstance(outcome, Answer):
+                return outcome
+            was_sent = not self._withdraw(call)
+        except BaseException:
+            is_first = self._waiting[:1] == [call]
+            if self._withdraw(call) and is_first:
+                self._flush(post)
+            raise
         if isinstance(outcome, NetworkError):
             raise outcome
         if outcome is None or now() >= call.deadline:
@@ -107,26 +111,41 @@ class Batcher:
             if is_full:
                 self._in_flight.clear()  # later calls need not wait for them either
             if is_full or len(self._waiting) <= count or now() >= stalled:
-                self._flush(self._take_waiting(), post)
+                self._flush(post)
                 return None
 
     def _withdraw(self, call: _Call) -> bool:
-        with self._lock:
-            if is_waiting := call in self._waiting:
-                self._waiting.remove(call)
-        return is_waiting
+        try:
+            self._waiting.remove(call)
+        except ValueError:
+            return False
+        return True
 
-    def _flush(self, calls: list[_Call], post: Send) -> None:
+    def _flush(self, post: Send) -> None:
+        calls: list[_Call] = []
+        turn = object()
+        try:
+            self._take_waiting(calls)
+            self._dispatch(calls, turn, post)
+        except BaseException:  # a task may have begun, so the others retry as after a lost response
+            self._in_flight.discard(turn)
+            self._take_waiting(calls := calls.copy())
+            for call in calls:
+                call.outcome.put(NetworkError(InterruptedError("its batch was interrupted")))
+            raise
+
+    def _dispatch(self, calls: list[_Call], turn: object, post: Send) -> None:
         """A task carries the calls, so that no caller's timeout or cancellation hits the others."""
         if self._may_carry(calls):
-            self._in_flight.add(turn := object())
+            self._in_flight.add(turn)
             carrier = self._carry(calls, turn, post)
             try:
                 self._runtime.spawn(carrier)
                 return
             except RuntimeError:  # no thread can be started
                 carrier.close()
-                calls += self._take_waiting(turn)
+                self._in_flight.discard(turn)
+                self._take_waiting(calls)
         for call in calls:
             call.outcome.put(True)
 
@@ -147,9 +166,12 @@ class Batcher:
                 outcomes = self._split(answer, len(calls))
             except Exception as error:  # noqa: BLE001 (each caller raises it)
                 outcomes = [_own_failure(error) for _ in calls]
-            carried, calls = calls, self._take_waiting(turn)
+            self._in_flight.discard(turn)
+            carried, calls = calls, []
+            self._take_waiting(calls)
             for call, outcome in zip(carried, outcomes, strict=True):
                 call.outcome.put(outcome)
+        self._in_flight.discard(turn)  # if it has carried nothing
         for call in calls:
             call.outcome.put(True)
 

@@ -8,7 +8,6 @@ import math
 import os
 import threading
 from dataclasses import dataclass, field
-from typing import Self
 
 from .request import UNAVAILABLE, OnMove
 from .router import Router
@@ -54,6 +53,7 @@ class _Observed(Exchange):
     def __init__(self, prober: "Prober", node: _Node, may_move: bool, on_move: OnMove) -> None:
         self.began, self.may_move, self.patience = now(), may_move, prober.patience
         self._prober, self._node, self.on_move = prober, node, on_move
+        self.open = node.open
 
     def on_silence(self) -> None:
         self._prober.wake()
@@ -61,13 +61,12 @@ class _Observed(Exchange):
     def on_data(self) -> None:
         self._node.answered = now()
 
-    def __enter__(self) -> Self:
-        self._node.open.add(self)
-        return self
+    def begin(self) -> None:
+        self.open.add(self)
 
-    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+    def end(self, error: BaseException | None) -> None:
         node, self.interrupt = self._node, None
-        node.open.discard(self)
+        self.open.discard(self)
         if error is None:
             node.answered = now()
         elif isinstance(error, NetworkError):
@@ -87,12 +86,12 @@ class Prober:
         self._runtime, self._router = runtime, router
         self._nodes = {endpoint: _Node(endpoint) for endpoint in router.endpoints}
         self._closed = runtime.flag()
-        self._lock = threading.Lock()  # for `_is_running`; never held across an await
+        self._lock = threading.RLock()  # for `_is_running`; never held across an await
         self._is_running = False
         self._next_round = 0.0
 
     def observe(self, endpoint: str, may_move: bool, on_move: OnMove) -> _Observed:
-        """Use it with `with` around a request. `may_move` allows breaking that off."""
+        """Call its `begin` and `end` around a request. `may_move` allows breaking that off."""
         node, router = self._nodes[endpoint], self._router
         exchange = _Observed(self, node, may_move, on_move)
         # A batch, for example, has chosen its endpoint just before the client left that.
@@ -102,12 +101,16 @@ class Prober:
         return exchange
 
     def wake(self) -> None:
-        with self._lock:
-            if self._is_running or self.patience == math.inf or self._closed.is_set():
-                return
-            self._is_running = True
-        if not self._runtime.spawn_optional(self._run()):
-            self._is_running = False
+        owes_task = False
+        try:
+            with self._lock:
+                if self._is_running or self.patience == math.inf or self._closed.is_set():
+                    return
+                self._is_running = owes_task = True
+            owes_task = not self._runtime.spawn_optional(self._run())
+        finally:
+            if owes_task:
+                self._is_running = False
 
     async def close(self) -> None:
         self._closed.set()

@@ -3,6 +3,10 @@
 All logic is written once, as coroutines that await nothing but a `Runtime`. With asyncio they run
 on the event loop. With threads, the runtime blocks instead of suspending, so a coroutine runs from
 its beginning to its end in one step of the calling thread.
+
+A signal's handler can run in that thread whenever a function begins, a loop repeats, or a C
+function returns. It may raise, as a time limit does, or call the client. So code that shares state
+between calls changes it inside the `try` that undoes the change, and uses only reentrant locks.
 """
 
 import functools
@@ -12,8 +16,6 @@ import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from typing import Any, Protocol, TypeAlias, TypeVar
-
-from .fork import park_inherited_task
 
 T = TypeVar("T")
 Coro: TypeAlias = Coroutine[Any, Any, T]
@@ -113,22 +115,6 @@ class Mailbox(Protocol[T]):
 
     async def get(self, timeout: float | None = None) -> T | None:
         """The oldest item, or None after `timeout`."""
-
-
-class Semaphore:
-    """Every call passes one. Those of `threading` and `asyncio` are much slower."""
-
-    def __init__(self, places: Mailbox[bool], count: int) -> None:
-        self._places = places
-        for _ in range(count):
-            places.put(True)
-
-    def __aenter__(self) -> Coro[object]:
-        park_inherited_task()  # before it takes a place of the child
-        return self._places.get()
-
-    async def __aexit__(self, *exception: object) -> None:
-        self._places.put(True)
 
 
 class Task(Protocol):

@@ -38,11 +38,11 @@ from .runtime import (
     NetworkError,
     Response,
     Runtime,
-    Semaphore,
     log,
     now,
     parse_json,
 )
+from .semaphore import Semaphore
 from .tracer import Tracer
 from .url import Endpoints, Secret, parse
 
@@ -140,8 +140,8 @@ class Session:
         self._runtime = self._make_runtime(self._headers)
         self._resources: dict[Resource, None] = {}
         self._slots: list[tuple[str, int]] = []  # the idle ones, with their last numbers
-        self._calls = Semaphore(self._runtime.mailbox(), _CONNECTIONS)
-        self._uploads = Semaphore(self._runtime.mailbox(), _CONNECTIONS)
+        self._calls = Semaphore(self._runtime, _CONNECTIONS)
+        self._uploads = Semaphore(self._runtime, _CONNECTIONS)
         self.result_waits: set[object] = set()  # those that have a connection
         self.push_lines: dict[tuple[str, str], deque[Mailbox[float]]] = {}  # by queue and order key
         self.closed = self._runtime.flag()
@@ -286,23 +286,26 @@ class Session:
 
     async def _ask_for_level(self) -> None:
         """Raises BadResponse if a proxy hides /healthz of a node before 0.5.0."""
+        self._notice_fork()
+        await self._calls.run(self._read_level, now() + self.timeout)
+
+    async def _read_level(self, deadline: float) -> None:
         once = self.runtime.flag()  # a proxy that hides the path may look like an outage
         once.set()
-        deadline, failure = now() + self.timeout, None
-        async with self._calls:
-            try:
-                health = await self.send_until(read_request("/healthz", {}), deadline, stop=once)
-                if isinstance(level := health.json.get("level"), int):
-                    self._cluster.level = level
-                    return
-            except errors.Error as error:
-                if now() >= deadline:
-                    raise
-                failure = error
-            # Any token may read this, and a request with a key gets the level in a header.
-            limits = Request("GET", "/limits", headers={"Idempotency-Key": "level"})
-            with contextlib.suppress(errors.BadResponse, errors.NoSuchCall):
-                await self.send_until(limits, deadline)
+        failure = None
+        try:
+            health = await self.send_until(read_request("/healthz", {}), deadline, stop=once)
+            if isinstance(level := health.json.get("level"), int):
+                self._cluster.level = level
+                return
+        except errors.Error as error:
+            if now() >= deadline:
+                raise
+            failure = error
+        # Any token may read this, and a request with a key gets the level in a header.
+        limits = Request("GET", "/limits", headers={"Idempotency-Key": "level"})
+        with contextlib.suppress(errors.BadResponse, errors.NoSuchCall):
+            await self.send_until(limits, deadline)
         if not self._cluster.level:
             self._cluster.level = 0
             if isinstance(failure, errors.BadResponse | errors.NoSuchCall):
@@ -349,12 +352,12 @@ class Session:
         deadline = now() + self.timeout
         if request.wait:
             return await self.send_until(request, deadline, stop=stop)
-        if request.source:
-            async with self._uploads:  # those ahead may take longer than any timeout
-                return await self.send_until(request, now() + self.timeout, stop=stop)
+        if request.source:  # those ahead may take longer than any timeout
+            return await self._uploads.run(
+                lambda: self.send_until(request, now() + self.timeout, stop=stop)
+            )
         request.may_share = not alone and request.fits_pipeline
-        async with self._calls:
-            return await self._deliver(request, deadline, ATTEMPT_TIMEOUT, stop, ())
+        return await self._calls.run(self._deliver, request, deadline, ATTEMPT_TIMEOUT, stop, ())
 
     async def send_until(
         self,
@@ -505,7 +508,9 @@ class Session:
         content = None
         asks_raw = request.prefers_raw and endpoint not in self._cluster.json_only
         path = f"{request.path}&raw=true" if asks_raw else request.path
-        with self._cluster.prober.observe(endpoint, may_move, request.on_move) as exchange:
+        exchange = self._cluster.prober.observe(endpoint, may_move, request.on_move)
+        try:
+            exchange.begin()
             response = await self._runtime.request(
                 endpoint, request.method, path, request.headers, body, timeout, exchange
             )
@@ -513,6 +518,11 @@ class Session:
                 content = raw_fields(response.headers, await response.read_all(timeout))
             elif not request.hands_over(response):
                 content = parse_json(await response.read_all(timeout))
+            exchange.end(None)
+        except BaseException as error:
+            exchange.open.discard(exchange)  # here, because `end` may be interrupted too
+            exchange.end(error)
+            raise
         if may_be_raw and not content:
             self._cluster.json_only.add(endpoint)
             return await self._exchange(endpoint, request, may_move, timeout)

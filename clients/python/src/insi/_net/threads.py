@@ -2,16 +2,16 @@
 
 import contextlib
 import contextvars
-import queue
 import ssl
 import threading
 import time
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from typing import Any, Generic, cast
 
 from .fork import Owner, may_start_threads, park_inherited_task, task_owner
 from .http import Pool, Response
-from .runtime import Coro, Exchange, Headers, T
+from .runtime import Coro, Exchange, Headers, T, now
 
 NEEDS_ASYNCIO = "asynchronous code needs a client of insi.aio.connect()"
 
@@ -34,40 +34,70 @@ def iterate(items: AsyncIterator[T]) -> Iterator[T]:
             return
 
 
+def _sleep(waiter: threading.Lock, timeout: float | None) -> bool:
+    """Waits for `_wake`. False after the timeout."""
+    return waiter.acquire(timeout=-1 if timeout is None else max(timeout, 0))
+
+
+def _wake(waiter: threading.Lock) -> None:
+    if waiter.locked():
+        with contextlib.suppress(RuntimeError):  # another thread was faster
+            waiter.release()
+
+
 class _Flag:
-    """Every job has two, and they rarely get a waiter. So only a waiter makes the costly Event."""
+    """An Event is costly, and stays locked for ever if it is interrupted at the wrong moment."""
 
     def __init__(self) -> None:
         self._is_set = False
-        self._events: list[threading.Event] = []  # if waiters race to add one, all use the first
+        self._waiters: dict[threading.Lock, None] = {}
 
     def set(self) -> None:
-        self._is_set = True  # first, for a waiter whose Event comes too late for the next line
-        if self._events:
-            self._events[0].set()
+        self._is_set = True  # first, for a waiter that comes too late for the next line
+        for waiter in self._waiters.copy():
+            _wake(waiter)
 
     def is_set(self) -> bool:
         return self._is_set
 
     async def wait(self, timeout: float | None = None) -> bool:
-        if not self._events:
-            self._events.append(threading.Event())
-        is_set = self._is_set or self._events[0].wait(timeout)
+        waiter = threading.Lock()
+        waiter.acquire()
+        try:
+            self._waiters[waiter] = None
+            if not self._is_set:
+                _sleep(waiter, timeout)
+        finally:
+            self._waiters.pop(waiter, None)
         park_inherited_task()
-        return is_set
+        return self._is_set
 
 
 class _Mailbox(Generic[T]):
+    """Before Python 3.13, SimpleQueue waits for ever if a signal's handler outlasts its timeout."""
+
     def __init__(self) -> None:
-        self._queue: queue.SimpleQueue[T] = queue.SimpleQueue()
-        self.put, self.empty = self._queue.put, self._queue.empty
+        self._items: deque[T] = deque()
+        self._waiter = threading.Lock()  # free if an item may have come
+
+    def put(self, item: T) -> None:
+        self._items.append(item)
+        _wake(self._waiter)
+
+    def empty(self) -> bool:
+        return not self._items
 
     async def get(self, timeout: float | None = None) -> T | None:
+        end = None if timeout is None else now() + timeout
         try:
-            return self._queue.get(timeout=timeout)
-        except queue.Empty:
+            while self._items or _sleep(self._waiter, end and end - now()):
+                if self._items:
+                    with contextlib.suppress(IndexError):  # another thread was faster
+                        return self._items.popleft()
             return None
         finally:
+            if self._items:
+                _wake(self._waiter)
             park_inherited_task()
 
 
@@ -76,7 +106,7 @@ class _Task:
         park_inherited_task()
         self._error: BaseException | None = None
         # Not Thread.join: before Python 3.13, a KeyboardInterrupt there marks the thread as ended.
-        self._ended = threading.Event()
+        self._ended = _Flag()
         arguments = (self._run, coroutine)
         context = contextvars.copy_context()
         context.run(task_owner.set, Owner())
@@ -94,7 +124,7 @@ class _Task:
         return self._ended.is_set()
 
     async def join(self) -> None:
-        self._ended.wait()
+        await self._ended.wait()
         if self._error:
             raise self._error
 
