@@ -9,6 +9,7 @@ import http from "node:http";
 import https from "node:https";
 import { urlToHttpOptions } from "node:url";
 
+import { Lookup } from "./lookup.js";
 import type { HttpRequest, HttpResponse, Sender } from "./stack.js";
 
 /** An idle connection is closed after this time, which is before common proxies close it. */
@@ -34,7 +35,8 @@ function targetOf(node: string): Target {
   if (!target) {
     const url = new URL(node);
     const { Agent } = url.protocol === "https:" ? https : http;
-    const agent = new Agent({ keepAlive: true, timeout: IDLE_MS });
+    const { lookup, noteUse } = new Lookup();
+    const agent = new Agent({ keepAlive: true, timeout: IDLE_MS, lookup }).on("free", noteUse);
     targets.set(node, (target = { ...urlToHttpOptions(url), path: url.pathname, agent }));
   }
   return target;

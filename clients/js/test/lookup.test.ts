@@ -1,0 +1,39 @@
+// A node's name during an outage of DNS.
+import dns from "node:dns";
+
+import { Unavailable } from "insi";
+import { expect, onTestFinished, test, vi } from "vitest";
+
+import { client, serve } from "./helpers.js";
+
+test.each([
+  ["EAI_AGAIN", 30, true],
+  ["silence", 30, true],
+  ["EAI_AGAIN", 61, false],
+  ["ENOTFOUND", 0, false],
+])("after %s and %d idle seconds, the last address counts: %s", async (code, idle, counts) => {
+  const { lookup } = dns;
+  const real = performance.now.bind(performance);
+  let isDown = false;
+  const fake = (_: string, options: dns.LookupOptions, callback: (error: unknown) => void) => {
+    if (!isDown) lookup("127.0.0.1", options, callback);
+    else if (code !== "silence") setImmediate(callback, Object.assign(new Error(code), { code }));
+  };
+  const sockets = new Set<{ destroy(): void }>();
+  const url = await serve(({ socket }, response) => {
+    sockets.add(socket);
+    response.end(JSON.stringify({ data: "v", index: 1 }));
+  });
+  onTestFinished(() => void vi.restoreAllMocks());
+  vi.spyOn(dns, "lookup").mockImplementation(fake as typeof lookup);
+  const endpoints = url.replace("127.0.0.1", "db.test");
+  await client({ endpoints }).set("k", "v");
+
+  isDown = true;
+  for (const socket of sockets) socket.destroy();
+  vi.spyOn(performance, "now").mockImplementation(() => real() + idle * 1000);
+
+  const read = client({ endpoints, timeout: counts ? 20 : 0.5 }).get("k");
+  if (counts) await expect(read).resolves.toMatchObject({ value: "v" });
+  else await expect(read).rejects.toThrow(Unavailable);
+});
