@@ -117,6 +117,7 @@ type Client struct {
 	hasReadLarge  atomic.Bool   // a value of rawFromBytes or more
 	needsJSON     atomic.Bool   // rawEntry has failed
 	hasWarned     atomic.Bool   // of a tiny duration
+	warnedBacklog atomic.Bool   // of commits that hold a job
 	warnedTopics  sync.Map
 	warnedCount   atomic.Int32 // of warnedTopics
 	router        router

@@ -5,15 +5,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 )
+
+// backlogPatience is how long commits may wait for each other without a warning.
+const backlogPatience = 5 * time.Second
 
 // HoldsJob makes the transaction fail with [ErrLeaseLost] unless this attempt still has the job; or
 // with [ErrQueueNotFound]. Either ends the job's context. It is for progress and checkpoints: unlike
 // those of [Job.Tx], the writes happen at once, and stay if the attempt fails.
 //
 // Commits that hold one job apply in the order in which they have begun, and before its ack or nack.
+// So they are sent one at a time; see [Tx.HoldsJobUnordered].
 func (tx *Tx) HoldsJob(job *Job) *Tx {
 	if tx == job.Tx {
 		tx.fail(fmt.Errorf("%w: job.Tx commits only with the ack; use db.Tx().HoldsJob(job)", ErrBadRequest))
@@ -22,9 +28,26 @@ func (tx *Tx) HoldsJob(job *Job) *Tx {
 	return tx
 }
 
+// HoldsJobUnordered is like [Tx.HoldsJob], but the commit waits for no other. Later ordered commits,
+// the ack and the nack still wait for it.
+func (tx *Tx) HoldsJobUnordered(job *Job) *Tx {
+	tx.HoldsJob(job).last().isUnordered = true
+	return tx
+}
+
+// A holdLine has the commits that hold one job. The mutex turns guards it.
+type holdLine struct {
+	last map[*holdTurn]bool // to wait for these is to wait for all
+
+	// A backlog lasts while each ordered commit begins before the previous one has succeeded.
+	backlogSince, lastSuccess time.Time
+	longestGap                time.Duration
+}
+
 // A holdTurn is the place of a commit after those that hold its jobs, and have begun before it.
 type holdTurn struct {
 	ahead []*holdTurn
+	lines []*holdLine   // that it has joined
 	ended chan struct{} // closed once it has ended, and all that are ahead
 	since time.Time     // when it began, or when it or one ahead has last succeeded
 }
@@ -38,13 +61,17 @@ func takeTurn(calls []txCall) *holdTurn {
 	turns.Lock()
 	defer turns.Unlock()
 	for _, call := range calls {
-		if job := cmp.Or(call.held, call.acked); job != nil {
-			if last := job.lastHold.Load(); last != nil && last != t {
-				t.ahead = append(t.ahead, last)
-			}
+		if job := cmp.Or(call.held, call.acked); job != nil && !call.isUnordered {
+			t.ahead = slices.AppendSeq(t.ahead, maps.Keys(job.line.last))
 		}
-		if call.held != nil {
-			call.held.lastHold.Store(t)
+	}
+	for _, call := range calls {
+		if job := call.held; job != nil {
+			if !call.isUnordered || job.line.last == nil {
+				job.line.last = map[*holdTurn]bool{}
+			}
+			job.line.last[t] = true
+			t.lines = append(t.lines, &job.line)
 		}
 	}
 	return t
@@ -61,7 +88,7 @@ func (t *holdTurn) wait(ctx context.Context, timeout time.Duration) error {
 		if since := t.ahead[0].since; since.After(t.since) {
 			t.since = since
 		}
-		if time.Since(t.since) >= timeout {
+		if len(t.ahead) == 1 && time.Since(t.since) >= timeout {
 			return fmt.Errorf("%w: earlier commits that hold the job have timed out", ErrUnavailable)
 		}
 	}
@@ -75,32 +102,60 @@ func (t *holdTurn) end() {
 		}
 		t.ahead = nil
 		close(t.ended)
+		turns.Lock()
+		defer turns.Unlock()
+		for _, line := range t.lines {
+			delete(line.last, t)
+		}
 	}()
+}
+
+func (l *holdLine) lastTurns() []*holdTurn {
+	turns.Lock()
+	defer turns.Unlock()
+	return slices.Collect(maps.Keys(l.last))
+}
+
+// noteOrderedSuccess reports a lasting backlog, unless one gap, such as an outage, makes up half of it.
+func (l *holdLine) noteOrderedSuccess(began time.Time) bool {
+	turns.Lock()
+	defer turns.Unlock()
+	if !began.Before(l.lastSuccess) {
+		l.backlogSince, l.lastSuccess, l.longestGap = began, began, 0
+	}
+	now := time.Now()
+	l.longestGap, l.lastSuccess = max(l.longestGap, now.Sub(l.lastSuccess)), now
+	return now.Sub(l.backlogSince) > max(backlogPatience, 2*l.longestGap)
+}
+
+func (c *Client) warnOfBacklog(job *Job) {
+	if !c.warnedBacklog.Swap(true) {
+		c.warn(fmt.Sprintf("commits that hold a job have been waiting for each other for %v; "+
+			"if their order does not matter, use HoldsJobUnordered", backlogPatience), "queue", job.queue.name)
+	}
 }
 
 // awaitHolds waits for the commits so far that hold the job.
 func (j *Job) awaitHolds() {
-	if last := j.lastHold.Load(); last != nil {
-		<-last.ended
+	for _, turn := range j.line.lastTurns() {
+		<-turn.ended
 	}
 }
 
-// beginHold returns the call for a commit that has just taken its turn.
-func (j *Job) beginHold(ctx context.Context) (txCall, error) {
+// checkHold fails unless a commit that has just taken its turn may hold the job.
+func (j *Job) checkHold(ctx context.Context) error {
 	j.lease.mu.Lock()
 	defer j.lease.mu.Unlock()
 	if err := j.checkNotDropped(); err != nil {
-		return txCall{}, err
+		return err
 	}
 	if j.isReturning || j.isDone.Load() {
-		return txCall{}, fmt.Errorf("%w: the job was acknowledged or returned", ErrLeaseLost)
+		return fmt.Errorf("%w: the job was acknowledged or returned", ErrLeaseLost)
 	}
-	if cause := context.Cause(ctx); errors.Is(cause, ErrLeaseLost) {
-		return txCall{}, cause
-	} else if cause != nil {
-		return txCall{}, giveUp(false, ctx.Err(), nil)
+	if cause := context.Cause(ctx); cause == nil || errors.Is(cause, ErrLeaseLost) {
+		return cause
 	}
-	return *j.queue.client.Tx().add("/queue/extend", j.fields().with("lease", j.lease.ttl)).last(), nil
+	return giveUp(false, ctx.Err(), nil)
 }
 
 // endHolds waits for the commits that hold the job, and refuses further ones. One that arrived after

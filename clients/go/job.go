@@ -40,8 +40,8 @@ type Job struct {
 	isWatched atomic.Bool           // see handlerContext
 	isDone    atomic.Bool
 
-	lastHold    atomic.Pointer[holdTurn] // of the last commit that holds the job
-	isReturning bool                     // a nack has begun; lease.mu guards it
+	line        holdLine
+	isReturning bool // a nack has begun; lease.mu guards it
 
 	returnedFor atomic.Pointer[error] // the cause of a nack that has succeeded; that may be nil
 
@@ -244,14 +244,31 @@ func (j *Job) nack(ctx context.Context, body fields, cause error) error {
 	})
 }
 
-// Extend lets the lease end after d from now on.
+// Extend lets the lease end after d from now on. If commits that hold the job are in flight with a
+// shorter lease, it waits for them, and then extends the lease again.
 func (j *Job) Extend(ctx context.Context, d time.Duration) error {
 	j.lease.mu.Lock()
 	defer j.lease.mu.Unlock()
 	if j.isOverdue.Load() {
 		return j.checkNotDropped()
 	}
-	return j.lease.renew(ctx, d)
+	if err := j.lease.renew(ctx, d); err != nil || j.lease.certain == j.lease.ttl {
+		return err
+	}
+	j.lease.mu.Unlock() // renewals and further commits continue meanwhile
+	err := j.lease.extensions.awaitShorter(ctx)
+	j.lease.mu.Lock()
+	if err != nil {
+		return giveUp(true, err, nil)
+	}
+	if j.isReturning {
+		return nil
+	}
+	err = j.lease.renew(ctx, 0)
+	if errors.Is(err, ErrLeaseLost) && time.Now().Before(*j.lease.deadline.Load()) {
+		return nil // an ack or a removal has followed the extension
+	}
+	return err
 }
 
 func (j *Job) fields() fields { return fields{"key": j.queue.name, "id": j.attemptID} }

@@ -24,9 +24,12 @@ type lease struct {
 	expiry   *time.Timer // ends the lease, whatever a renewal is doing
 	renewal  *time.Timer // nil unless the lease is kept
 
-	mu  sync.Mutex // held during a renewal
-	ttl time.Duration
-	due time.Time // for the next renewal
+	mu      sync.Mutex // held during a renewal
+	ttl     time.Duration
+	certain time.Duration // how much of ttl counts, because no extension can have undone it
+	due     time.Time     // for the next renewal
+
+	extensions extensions
 }
 
 // begin starts the lease that a request has obtained, with left of its ttl. If the request has
@@ -43,15 +46,16 @@ func (l *lease) begin(ctx context.Context, sent time.Time, left time.Duration) e
 		}
 	}
 	l.expiry = time.AfterFunc(l.ttl, l.expire)
+	l.certain, l.extensions.length = l.ttl, l.ttl
 	l.count(since)
 	return nil
 }
 
 func (l *lease) count(since time.Time) {
-	deadline := since.Add(l.ttl - l.ttl/100) // the cluster's clock may run a little faster
+	deadline := since.Add(l.certain - l.certain/100) // the cluster's clock may run a little faster
 	l.deadline.Store(&deadline)
 	l.expiry.Reset(time.Until(deadline))
-	if l.due = since.Add(l.ttl / 3); l.renewal != nil {
+	if l.due = since.Add(l.certain / 3); l.renewal != nil {
 		l.renewal.Reset(time.Until(l.due))
 	}
 }
@@ -80,12 +84,16 @@ func (l *lease) end() {
 func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	ttl = cmp.Or(ttl, l.ttl)
 	sent := time.Now()
-	err := l.extend(ctx, ttl)
-	if !l.revoke(err) && err == nil && l.err() == nil {
-		l.ttl = ttl
+	l.extensions.beginRenewal(ttl)
+	if err := l.extend(ctx, ttl); err != nil {
+		l.revoke(err)
+		return err
+	}
+	l.ttl, l.certain = ttl, l.extensions.confirmRenewal(ttl)
+	if l.err() == nil {
 		l.count(sent)
 	}
-	return err
+	return nil
 }
 
 // revoke ends the lease if the error of a renewal shows its loss, and reports whether it did.
@@ -110,7 +118,7 @@ func (l *lease) keep(ctx context.Context) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if ctx.Err() == nil && l.err() == nil && l.renew(ctx, 0) != nil {
-			l.renewal.Reset(min(l.ttl/10, time.Second))
+			l.renewal.Reset(min(l.certain/10, time.Second))
 		}
 	})
 }

@@ -34,11 +34,12 @@ type txCall struct {
 	needs     requirement
 	pushed    *Queue
 	acked     *Job
-	held      *Job       // Commit completes the body
+	held      *Job       // the body lacks the length of its lease, which may change until it is sent
 	message   *Operation // of a push or a publish, whose body lacks the headers
 	traced    Headers    // its headers, with the context of its span
 	// They precede this call, and share its place in errors. Their results are left out.
-	companions []txCall
+	companions  []txCall
+	isUnordered bool // of a hold
 }
 
 // encode returns the body, with its headers, and the options that the cluster's level allows.
@@ -262,7 +263,7 @@ func (tx *Tx) Commit(ctx context.Context) (Commit, error) {
 		return Commit{}, tx.err
 	}
 	isSpecial := func(call txCall) bool {
-		return call.companions != nil || call.held != nil || call.acked != nil && call.acked.lastHold.Load() != nil
+		return call.companions != nil || call.held != nil || call.acked != nil && len(call.acked.line.lastTurns()) > 0
 	}
 	if slices.ContainsFunc(tx.calls, isSpecial) {
 		return tx.commitExpanded(ctx)
@@ -271,13 +272,13 @@ func (tx *Tx) Commit(ctx context.Context) (Commit, error) {
 }
 
 // commitExpanded commits calls that have companions, hold jobs, or must follow commits that do.
-func (tx *Tx) commitExpanded(ctx context.Context) (_ Commit, err error) {
-	whole, turn := tx.client.Tx(), takeTurn(tx.calls)
+func (tx *Tx) commitExpanded(ctx context.Context) (Commit, error) {
+	whole, began, turn := tx.client.Tx(), time.Now(), takeTurn(tx.calls)
 	defer turn.end()
 	var ends []int // for each of our calls, its place in whole
 	for _, call := range tx.calls {
 		if job := call.held; job != nil {
-			if call, err = job.beginHold(ctx); err != nil {
+			if err := job.checkHold(ctx); err != nil {
 				return Commit{}, err
 			}
 			var release func()
@@ -301,6 +302,11 @@ func (tx *Tx) commitExpanded(ctx context.Context) (_ Commit, err error) {
 		return Commit{}, err
 	}
 	turn.since = time.Now()
+	for _, call := range tx.calls {
+		if call.held != nil && !call.isUnordered && call.held.line.noteOrderedSuccess(began) {
+			tx.client.warnOfBacklog(call.held)
+		}
+	}
 	commit := Commit{Index: done.Index, calls: tx.calls}
 	for _, end := range ends {
 		if end < len(done.Results) {
@@ -392,7 +398,7 @@ func (tx *Tx) commit(ctx context.Context) (Commit, error) {
 	}
 	for created := 0; ; created++ {
 		result := Commit{calls: tx.calls}
-		err := tx.client.writeTraced(ctx, isTraced, func(hasContext bool) (*request, error) { return tx.request(ctx, hasContext) }, &result)
+		err := tx.send(ctx, isTraced, &result)
 		if err == nil {
 			for _, call := range tx.calls {
 				if call.acked != nil {
@@ -417,6 +423,19 @@ func (tx *Tx) commit(ctx context.Context) (Commit, error) {
 			return Commit{}, err
 		}
 	}
+}
+
+// send posts the calls, with the present lengths of the leases that they hold. It changes the holds,
+// which commitExpanded has copied.
+func (tx *Tx) send(ctx context.Context, isTraced bool, result *Commit) error {
+	for at, call := range tx.calls {
+		if job := call.held; job != nil {
+			length, end := job.lease.extensions.add()
+			defer end()
+			tx.calls[at].body = tx.client.Tx().add(call.path, job.fields().with("lease", length)).last().body
+		}
+	}
+	return tx.client.writeTraced(ctx, isTraced, func(hasContext bool) (*request, error) { return tx.request(ctx, hasContext) }, result)
 }
 
 // request gives the calls a new idempotency key, because an earlier one has its refusal.

@@ -24,7 +24,7 @@ export type { ThrottleOptions } from "./throttle.js";
 export type { TokenFunction } from "./token.js";
 export type { JobHeaders, Tracer } from "./tracer.js";
 export type { Commit, FanOutOptions, FollowUpOptions, JobOptions, Tx } from "./transaction.js";
-export type { BeginOptions, PartOptions } from "./transaction.js";
+export type { BeginOptions, HoldOptions, PartOptions } from "./transaction.js";
 export type { CallOptions } from "./transport.js";
 export type { Amount, Entry, Kind, Value } from "./value.js";
 export type { Batch, Change, Mirror, MirrorOptions, WatchOptions } from "./watch.js";

@@ -213,7 +213,7 @@ export class Job extends Payload {
   async complete(options?: CallOptions): Promise<void> {
     if (this.#wasReturned) throw new LeaseLost(`the job was returned to '${this.queue}'`);
     this.tx.seal();
-    if (this.#lease.extensions) await this.#lease.extensions;
+    if (this.#lease.commits) await this.#lease.commits;
     const hasMarker = !this.#isSettled && markerOf(this);
     const isPlain = this.tx.size === 1 && this.#consumer.results === undefined && !hasMarker;
     const share = options?.signal ? undefined : this.#consumer.ack; // a signal would end them all
@@ -272,7 +272,7 @@ export class Job extends Payload {
   async extend(lease: number, options?: CallOptions): Promise<void> {
     this.#checkTime();
     const send = () => this.#send("/queue/extend", { lease }, options);
-    await this.#showFailure(this.#lease.extend(lease, send));
+    await this.#showFailure(this.#lease.extend(lease, send, options?.signal));
   }
 
   /**

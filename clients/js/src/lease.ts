@@ -1,6 +1,7 @@
-import type { InsiError } from "./errors.js";
+import { LeaseLost, type InsiError } from "./errors.js";
+import { Extensions } from "./extensions.js";
 import { isVerdict } from "./failures.js";
-import { backoff, now, onAbort, sleep } from "./time.js";
+import { backoff, now, onAbort, sleep, unlessAborted } from "./time.js";
 import { post, type Transport } from "./transport.js";
 
 export interface Terms {
@@ -27,7 +28,12 @@ export class Lease {
   #timer: ReturnType<typeof setTimeout> | undefined;
   #renewal: AbortController | undefined;
   #lastMove: Promise<void> | undefined;
-  #extensions: Promise<unknown> | undefined;
+  #isReturning = false;
+  #extendCalls = 0;
+  /** The end that `extend` has set. `#end` is earlier while a commit may have undone that. */
+  #extendedEnd = -Infinity;
+  #extensions: Extensions | undefined;
+  #commits: Promise<unknown> | undefined;
   /** When a commit that holds the job has last succeeded. */
   heldAt = -Infinity;
 
@@ -50,7 +56,7 @@ export class Lease {
 
   /** The seconds that a further extension needs, so that it does not undo one by `extend`. */
   get length(): number {
-    return Math.max(this.ttl, this.#end - now());
+    return Math.max(this.ttl, this.#extendedEnd - now());
   }
 
   /** Whether too little time is certain for a renewal in the background, as after a long wait. */
@@ -79,31 +85,54 @@ export class Lease {
     this.#schedule();
   }
 
-  /** Lets the lease end after `ttl`, by a call of the caller's own. */
-  async extend(ttl: number, call: () => Promise<unknown>): Promise<void> {
-    await this.#moveEnd(ttl, call);
-    this.#schedule();
+  /**
+   * Lets the lease end after `ttl`, by a call of the caller's own. Repeats that call after the
+   * commits that may undo it.
+   */
+  async extend(ttl: number, call: () => Promise<unknown>, signal?: AbortSignal): Promise<void> {
+    const number = ++this.#extendCalls;
+    const move = async () => {
+      await this.#moveEnd(ttl, async (sentAt) => {
+        await call();
+        this.#extendedEnd = sentAt + ttl;
+      });
+      this.#schedule();
+    };
+    await move();
+    if (!this.#extensions || this.#end >= this.#extendedEnd) return;
+    await unlessAborted(this.#extensions.joinShorter(ttl), [signal]);
+    if (this.#isReturning || number !== this.#extendCalls) return;
+    await move().catch((error: unknown) => {
+      // A loss before the end means that an ack or a removal has followed the extension.
+      if (!(error instanceof LeaseLost) || now() >= this.#end) throw error;
+    });
+  }
+
+  /** Notes the request of a commit that has just been sent with `length`. */
+  noteExtension(request: Promise<unknown>): void {
+    (this.#extensions ??= new Extensions()).add(request, this.length);
   }
 
   /** Resolves when the commits that hold the job so far have ended. Undefined if there are none. */
-  get extensions(): Promise<unknown> | undefined {
-    return this.#extensions;
+  get commits(): Promise<unknown> | undefined {
+    return this.#commits;
   }
 
-  /** Adds a commit to `extensions`. It must not reject. */
-  noteExtension(call: Promise<unknown>): void {
-    const all = (this.#extensions = this.#extensions?.then(() => call) ?? call);
+  /** Adds a commit to `commits`. It must not reject. */
+  noteCommit(commit: Promise<unknown>): void {
+    const all = (this.#commits = this.#commits?.then(() => commit) ?? commit);
     void all.then(() => {
-      if (this.#extensions === all) this.#extensions = undefined;
+      if (this.#commits === all) this.#commits = undefined;
     });
   }
 
   /** Waits for the last renewal. One that arrived after a nack would lease the job again. */
   async endRenewals(): Promise<void> {
     this.#isKept = false;
+    this.#isReturning = true;
     this.#renewal?.abort();
     await this.#lastMove?.catch(() => undefined);
-    await this.#extensions;
+    await this.#commits;
   }
 
   /** Ends the lease without a signal. */
@@ -139,12 +168,18 @@ export class Lease {
   }
 
   /** One such call runs at a time, or the cluster might apply them in another order. */
-  #moveEnd(ttl: number, call: () => Promise<unknown>): Promise<void> {
+  #moveEnd(
+    ttl: number,
+    call: (sentAt: number) => Promise<unknown>,
+    isRenewal = false,
+  ): Promise<void> {
     const move = async () => {
+      if (isRenewal && this.#end > now() + ttl) return; // It has waited behind a longer extension.
       // Any attempt may be the one that counts, so the time runs from the first.
       const sentAt = now();
-      await call();
-      this.#end = sentAt + ttl;
+      this.#extensions?.forgetEnded();
+      await call(sentAt);
+      this.#end = sentAt + Math.min(ttl, this.#extensions?.shortest ?? ttl);
     };
     return (this.#lastMove = this.#lastMove?.then(move, move) ?? move());
   }
@@ -153,7 +188,7 @@ export class Lease {
     const { path, fields, ttl } = this.#terms;
     const patience = Math.min(ttl / 4, this.#transport.patience);
     const policy = { effect: "keyed", signal, cut, patience, semaphore: "renewals" } as const;
-    return this.#moveEnd(ttl, () => this.#transport.send(post(path, fields), policy));
+    return this.#moveEnd(ttl, () => this.#transport.send(post(path, fields), policy), true);
   }
 
   async #renewUntilLost(): Promise<void> {

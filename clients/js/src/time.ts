@@ -61,6 +61,18 @@ export class Scope extends AbortController {
   }
 }
 
+/** Waits for work that others share, so a signal ends only this wait. */
+export async function unlessAborted(
+  work: Promise<unknown>,
+  signals: readonly (AbortSignal | undefined)[],
+): Promise<void> {
+  const scope = new Scope(...signals);
+  await new Promise((resolve, reject) => {
+    onAbort(scope.signal, () => reject(scope.signal.reason as Error));
+    work.then(resolve, reject);
+  }).finally(() => scope.detach());
+}
+
 /** Resolves to true after the time, or to false as soon as the signal aborts. */
 export function sleep(seconds: number, signal: AbortSignal): Promise<boolean> {
   return new Promise((resolve) => {

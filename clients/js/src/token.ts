@@ -1,7 +1,7 @@
 // The token of a client, which a function of the program may supply and renew.
 
 import { AuthenticationFailed, Forbidden, Unavailable } from "./errors.js";
-import { now, onAbort, Scope, unref } from "./time.js";
+import { now, unlessAborted, unref } from "./time.js";
 
 export type TokenFunction = () => string | Promise<string>;
 
@@ -25,15 +25,6 @@ export class SignedOut extends AuthenticationFailed {
 }
 
 type Signals = (AbortSignal | undefined)[];
-
-/** Waits for work that others share, so a signal ends only this wait. */
-async function unlessAborted(work: Promise<void>, signals: Signals): Promise<void> {
-  const scope = new Scope(...signals);
-  await new Promise<void>((resolve, reject) => {
-    onAbort(scope.signal, () => reject(scope.signal.reason as Error));
-    work.then(resolve, reject);
-  }).finally(() => scope.detach());
-}
 
 /** Asks a function for tokens, once for all calls that need a new one. */
 export class TokenSource {

@@ -12,7 +12,7 @@ import {
 } from "./errors.js";
 import { isTransient } from "./failures.js";
 import { checkHeaders, HEADERS_LEVEL, takesContext, withContext } from "./headers.js";
-import { excuseLoss, holdFields, turnAfterHolds, watchHold } from "./holds.js";
+import { checkHold, excuseLoss, turnAfterHolds, watchHold } from "./holds.js";
 import type { Job } from "./job.js";
 import type { EvictOptions } from "./keys.js";
 import type { Lock } from "./lock.js";
@@ -79,6 +79,14 @@ export interface FanOutOptions {
   value?: Value | undefined;
 }
 
+export interface HoldOptions {
+  /**
+   * Commits that hold one job are sent one at a time. With false, this one waits for no other.
+   * Commits that hold a lock never wait for each other.
+   */
+  ordered?: boolean | undefined;
+}
+
 type CacheSetOptions = { ttl?: number | undefined } & EvictOptions & CacheConditions;
 
 interface Step extends FollowUpOptions {
@@ -90,7 +98,9 @@ interface Step extends FollowUpOptions {
   result?: (body: never) => unknown;
   queue?: Queue | string;
   job?: Job;
+  /** `body` lacks the length of its lease, which may change until the call is sent. */
   held?: Job;
+  isUnordered?: boolean;
   /** They precede this call, and share its place in errors. Their results are left out. */
   companions?: Step[];
   isConditional?: boolean;
@@ -417,14 +427,17 @@ export class Tx {
    * For a job, refuses it with LeaseLost unless this attempt still has the job, and aborts `lost`.
    * Unlike those of `job.tx`, the writes happen at once, and stay if the attempt fails.
    */
-  holds(held: Pick<Lock, "key" | "fence"> | Job): this {
+  holds(held: Pick<Lock, "key" | "fence"> | Job, options?: HoldOptions): this {
+    const ordered: unknown = options?.ordered ?? true;
+    if (typeof ordered !== "boolean") throw new TypeError("ordered must be true or false");
     if (!("attemptId" in held)) {
       return this.#add("holds", held.key, "/check", { lock: held.key, fence: held.fence });
     }
     if (held.tx === this) {
       throw new TypeError("job.tx commits only with the ack; use db.tx().holds(job)");
     }
-    return this.#add("holds", held.queue, "/queue/extend", {}, { held });
+    const fields = { key: held.queue, id: held.attemptId };
+    return this.#add("holds", held.queue, "/queue/extend", fields, { held, isUnordered: !ordered });
   }
 
   /** Completes a job, or refuses the transaction with LeaseLost. */
@@ -462,8 +475,7 @@ export class Tx {
    * @internal
    */
   async send(options: CallOptions | undefined): Promise<Commit> {
-    const isSpecial = (step: Step) =>
-      !!(step.companions ?? step.held ?? step.job?.lease.extensions);
+    const isSpecial = (step: Step) => !!(step.companions ?? step.held ?? step.job?.lease.commits);
     return this.#steps.some(isSpecial) ? this.#expand(options) : this.#sendTraced(options);
   }
 
@@ -489,19 +501,22 @@ export class Tx {
   async #expand(options: CallOptions | undefined): Promise<Commit> {
     const whole = new Tx(this.#transport);
     const owners: number[] = []; // for each of its calls, the place of one of ours
-    for (const [place, { companions = [], held, ...own }] of this.#steps.entries()) {
-      if (held) own.body = { ...own.body, ...holdFields(held) };
+    for (const [place, { companions = [], ...own }] of this.#steps.entries()) {
+      if (own.held) checkHold(own.held);
       whole.#steps.push(...companions, own);
       while (owners.length < whole.size) owners.push(place);
     }
-    const jobs = this.#steps.flatMap(({ held, job }) => held ?? job ?? []);
+    const ordered = this.#steps.filter((step) => !step.isUnordered);
+    const jobs = ordered.flatMap(({ held, job }) => held ?? job ?? []);
     const turn = turnAfterHolds(jobs, this.#transport.timeout, options?.signal);
     const send = () => whole.#sendTraced(options);
     const commit = (turn?.then(send) ?? send()).catch((error: unknown) => {
       if (!(error instanceof InsiError) || error === options?.signal?.reason) throw error;
       throw Object.assign(error, { call: owners[error.call ?? -1] });
     });
-    for (const [place, { held }] of this.#steps.entries()) if (held) watchHold(held, place, commit);
+    for (const [place, { held, isUnordered }] of this.#steps.entries()) {
+      if (held) watchHold(held, place, !isUnordered, commit);
+    }
     const { index, results } = await commit;
     this.#isCommitted = true;
     return { index, results: results.filter((_, at) => owners[at] !== owners[at + 1]) };
@@ -582,14 +597,22 @@ export class Tx {
   ) {
     type Body = { index: number; results: unknown[] };
     const jobs = this.#steps.flatMap(({ job }) => job ?? []);
+    const withLease = (call: object, place: number) => {
+      const held = this.#steps[place]?.held;
+      return held ? { ...call, lease: held.lease.length } : call;
+    };
     const send = (more: object[]) => {
       const fieldsOf = (own: object[]) => {
         for (const job of jobs) job.checkWanted();
-        return { do: [...own, ...more] };
+        return { do: [...own.map(withLease), ...more] };
       };
       const plain = traced && (() => fieldsOf(calls));
-      const commit = () =>
-        this.#transport.write<Body>("/transaction", fieldsOf(traced ?? calls), options, plain);
+      const commit = () => {
+        const fields = fieldsOf(traced ?? calls);
+        const request = this.#transport.write<Body>("/transaction", fields, options, plain);
+        for (const { held } of this.#steps) held?.lease.noteExtension(request);
+        return request;
+      };
       return jobs[0]?.persist(commit) ?? commit();
     };
     const stores = jobs.flatMap((job) => job.resultCall() ?? []);
@@ -706,7 +729,7 @@ export class Tx {
       "cacheTouch(key, ttl)",
       `cacheDelete(key, { ${CACHE_CONDITIONS} })`,
       "check(keyOrEntry, entry)",
-      "holds(lock)",
+      "holds(lockOrJob, { ordered })",
       "ack(job)",
       "call(path, body)",
       "async commit({ signal })",

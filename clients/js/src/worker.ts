@@ -198,7 +198,7 @@ export function work(
     try {
       if (hangs) throw new InsiError("an earlier attempt still runs after its timeout");
       if (!hasWorked) job.result = (await runHandler(job)) ?? job.result;
-      if (job.lease.extensions) await job.lease.extensions; // One of them may find the job lost.
+      if (job.lease.commits) await job.lease.commits; // One of them may find the job lost.
       if (job.returning) await job.returning;
       if (job.heedsLoss) await job.checkLossUnseen();
       hasWorked = true;

@@ -578,6 +578,25 @@ describe("workers", () => {
     expect(steps).toEqual(["sent", "answered", "sent", "answered"]);
   });
 
+  test("a renewal that falls due during extend does not undo it", async () => {
+    let extensions = 0;
+    const db = client({
+      async fetch(url, init) {
+        if (url.endsWith("/queue/extend") && ++extensions === 1)
+          await new Promise((end) => setTimeout(end, 1200));
+        return fetch(url, init);
+      },
+    });
+    const queue = db.queue("renewed late", { lease: 3 });
+    await queue.push("x");
+    const job = await queue.pop();
+    const extended = job?.extend(600);
+    job?.lease.watch({ renew: true });
+    await extended;
+    await job?.lease.endRenewals();
+    expect((await queue.item(job?.id ?? ""))?.due).toBeGreaterThan(500);
+  });
+
   test("the calls of a job that was returned never happen", async () => {
     const db = client();
     await db.queue("returned").push("x");

@@ -1,6 +1,8 @@
 """`tx.holds(job)`: a transaction commits only while this attempt has the job."""
 
+import random
 import threading
+import time
 
 import pytest
 
@@ -10,7 +12,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import GREEN, NAMES, PATIENCE, also_green
-from .proxy import delay, has, hold, reply
+from .proxy import delay, drop_answer, has, hold, reply, reset
 from .test_jobs import EFFECT, LEASE, fill, wait_empty
 
 WORDS = [{"op": "append", "key": "page", "value": f"{number} "} for number in range(20)]
@@ -26,6 +28,37 @@ def holding(job):
 
 def is_hold(request):
     return request.call == "/transaction" and request.has("/queue/extend")
+
+
+def appending(job, word, **options):
+    return [{"op": "holds_job", "job": job, **options}, WORDS[word]]
+
+
+def start_stuck(db, proxy, calls):
+    """Returns a commit that is in flight, and the event that lets it pass."""
+
+    def is_it(request):
+        return is_hold(request) and request.json["do"][-1].get("value") == calls[-1]["value"]
+
+    rule = proxy.always(is_it, hold(released := threading.Event()))
+    commit = db.start("tx", calls=calls)
+    until(lambda: rule.used, "the commit is in flight", PATIENCE, 0.01)
+    return commit, released
+
+
+def is_extend(request):
+    return request.call == "/queue/extend"
+
+
+def lease_left(api):
+    return api.all_items("jobs", state="leased")[0]["due"]
+
+
+def start_extend(job, api):
+    """Returns the call once the cluster has extended the lease."""
+    extend = job.start("job.extend", lease=3000)
+    until(lambda: lease_left(api) > 2000, "the lease is extended", PATIENCE, 0.02)
+    return extend
 
 
 def test_nothing_is_written_once_the_job_is_taken_away(db, api):
@@ -70,7 +103,7 @@ def test_it_does_not_shorten_an_extended_lease(db, api):
     job = fill(db, ["x"], lease=100).open("queue.pop")
     job("job.extend", lease=3000)
     db("tx", calls=holding(job))
-    assert api.all_items("jobs", state="leased")[0]["due"] > 2000
+    assert lease_left(api) > 2000
 
 
 def test_a_lease_that_has_ended_holds_until_another_pop(db, api):
@@ -175,3 +208,193 @@ def test_it_is_a_mistake_in_the_job_s_own_transaction(db, api):
     fill(db, ["x"]).start("queue.work", concurrency=1, retry_delay=600).next().answer(held=EFFECT)
     (job,) = until(lambda: api.all_items("jobs", state="delayed"), "it has failed", PATIENCE, 0.02)
     assert "commits only with the ack" in job["error"]
+
+
+# ---- without order
+
+
+@also_green
+@pytest.mark.parametrize("is_first_ordered", [True, False])
+@pytest.mark.parametrize("later", ["commit", "tx.ack", "job.ack", "job.nack"])
+def test_only_an_unordered_commit_overtakes(db, proxy, is_first_ordered, later):
+    job = fill(db, ["x"], lease=600).open("queue.pop")
+    first, release_first = start_stuck(db, proxy, appending(job, 0, ordered=is_first_ordered))
+    second, release_second = start_stuck(db, proxy, appending(job, 1, ordered=False))
+    db("tx", calls=appending(job, 2, ordered=False))
+    calls = {
+        "commit": appending(job, 3),
+        "tx.ack": [*appending(job, 3, ordered=False), {"op": "ack", "job": job}],
+    }.get(later)
+    last = db.start("tx", calls=calls) if calls else job.start(later)
+    has_overtaken = last.ended.wait(0.1)
+    release_second.set()
+    second.result()
+    has_overtaken |= last.ended.wait(0.2)
+    release_first.set()
+    first.result()
+    last.result()
+    assert not has_overtaken
+    assert db("get", key="page")["value"] == ("2 1 0 3 " if calls else "2 1 0 ")
+
+
+def test_an_unordered_commit_needs_its_job(db):
+    jobs = fill(db, ["returned", "purged"], lease=600)
+    returned, purged = jobs.open("queue.pop"), jobs.open("queue.pop")
+    returned("job.nack")
+    db.fails("tx", "LeaseLost", calls=appending(returned, 0, ordered=False))
+    jobs("queue.purge")
+    assert db.fails("tx", "LeaseLost", calls=appending(purged, 0, ordered=False)).call == 0
+    assert db("get", key="page") is None
+
+
+def test_the_option_concerns_only_its_own_job(db, proxy):
+    jobs = fill(db, ["busy", "idle"], lease=600)
+    busy, idle = jobs.open("queue.pop"), jobs.open("queue.pop")
+    first, released = start_stuck(db, proxy, appending(busy, 0))
+    db("tx", calls=appending(busy, 1, ordered=False) + appending(idle, 2))
+    last = db.start("tx", calls=appending(busy, 3) + appending(idle, 4, ordered=False))
+    has_overtaken = last.ended.wait(0.2)
+    released.set()
+    first.result()
+    last.result()
+    assert not has_overtaken and db("get", key="page")["value"] == "1 2 0 3 4 "
+
+
+@pytest.mark.parametrize("name", sorted({*NAMES} - {"go"}))
+def test_ordered_must_be_a_boolean(db):
+    job = fill(db, ["x"], lease=600).open("queue.pop")
+    error = db.fails("tx", "TypeError", calls=appending(job, 0, ordered="false"))
+    assert "ordered must be" in error.message
+
+
+def keep_committing(db, job, callers, seconds, **options):
+    end, commits = time.monotonic() + seconds, []
+    while time.monotonic() < end:
+        commits.append(db.start("tx", calls=appending(job, 0, **options)))
+        if len(commits) == callers:
+            commits.pop(0).result()
+    for commit in commits:
+        commit.result()
+
+
+class TestWarning:
+    @pytest.fixture
+    def driver(self, get_driver, name):
+        """A process warns only once."""
+        return get_driver(name, is_own=True)
+
+    @pytest.fixture
+    def job(self, db):
+        return fill(db, ["x"], lease=600).open("queue.pop")
+
+    @also_green
+    @pytest.mark.parametrize("load", ["loops", pytest.param("burst", marks=pytest.mark.long)])
+    def test_a_lasting_backlog_gets_one(self, db, driver, proxy, job, load):
+        proxy.always(is_hold, delay(request_by=0.3))
+        if load == "loops":  # no single commit waits for five seconds
+            keep_committing(db, job, callers=10, seconds=3.3)
+        else:
+            for commit in [db.start("tx", calls=appending(job, 0)) for _ in range(20)]:
+                commit.result()
+        (line,) = driver.log().splitlines()
+        assert "jobs" in line
+        assert any(text in line for text in ("ordered=False", "ordered: false", "JobUnordered"))
+
+    def test_an_outage_gets_none(self, db, driver, proxy, job):
+        proxy.freeze()
+        commits = [db.start("tx", calls=appending(job, word)) for word in range(4)]
+        assert not commits[0].ended.wait(5.2)
+        proxy.heal()
+        for commit in commits:
+            commit.result()
+        assert "order" not in driver.log()
+
+    @pytest.mark.long
+    @pytest.mark.parametrize("callers, ordered", [(1, True), (10, False)])
+    def test_commits_that_do_not_wait_get_none(self, db, driver, proxy, job, callers, ordered):
+        proxy.always(is_hold, delay(request_by=0.3))
+        keep_committing(db, job, callers, seconds=6, ordered=ordered)
+        assert not driver.log()
+
+
+# ---- beside extend
+
+
+@also_green
+@pytest.mark.parametrize("waiting", [0, 3])
+def test_neither_a_sent_nor_a_waiting_commit_undoes_an_extension(db, api, proxy, waiting):
+    job = fill(db, ["x"], lease=100).open("queue.pop")
+    first, release_first = start_stuck(db, proxy, appending(job, 0))
+    others = [db.start("tx", calls=appending(job, 1)) for _ in range(waiting)]
+    extend = start_extend(job, api)
+    release_first.set()
+    for call in [first, extend, *others]:
+        call.result()
+    assert lease_left(api) > 2000
+
+
+def test_a_retried_commit_does_not_undo_an_extension(db, api, proxy):
+    job = fill(db, ["x"], lease=100).open("queue.pop")
+    proxy.always(is_hold, reply(answer(503, error_type="NO_LEADER", message="no leader")))
+    commit = db.start("tx", calls=appending(job, 0, ordered=False))
+    proxy.wait_for(is_hold)
+    extend = start_extend(job, api)
+    proxy.heal()
+    commit.result()
+    extend.result()
+    assert lease_left(api) > 2000
+
+
+def test_a_commit_that_waits_for_its_queue_takes_the_new_length(db, api, proxy):
+    job = fill(db, ["x"], lease=100).open("queue.pop")
+    rule = proxy.on(has("/queue/new"), hold(released := threading.Event()))
+    push = {"op": "push", "queue": db.open("queue", name="missing"), "value": "x"}
+    commit = db.start("tx", calls=[*appending(job, 0), push])
+    until(lambda: rule.used, "the queue is being created", PATIENCE, 0.02)
+    job("job.extend", lease=3000)
+    released.set()
+    commit.result()
+    assert lease_left(api) > 2000 and len(proxy.seen(is_extend)) == 1
+
+
+def test_an_extension_that_cannot_be_undone_does_not_wait(db, proxy):
+    job = fill(db, ["x"], lease=100).open("queue.pop")
+    commit, released = start_stuck(db, proxy, appending(job, 0))
+    job("job.extend", lease=100)
+    has_waited = commit.ended.is_set()
+    released.set()
+    commit.result()
+    assert not has_waited and len(proxy.seen(is_extend)) == 1
+
+
+@pytest.mark.parametrize("end, ready", [("job.ack", 0), ("job.nack", 1)])
+def test_an_extension_that_waits_does_not_outlive_the_attempt(db, api, proxy, end, ready):
+    job = fill(db, ["x"], lease=100).open("queue.pop")
+    commit, released = start_stuck(db, proxy, appending(job, 0))
+    calls = [commit, start_extend(job, api), job.start(end)]
+    proxy.on(is_extend, delay(request_by=0.2))
+    released.set()
+    for call in calls:
+        call.result()
+    assert reading.items(api, "jobs") == (ready, 0, 0)
+
+
+@also_green
+@pytest.mark.parametrize("rounds", [8, pytest.param(100, marks=pytest.mark.long)])
+def test_an_extension_lasts_among_drawn_commits(db, api, proxy, rounds):
+    job = fill(db, ["x"], lease=100).open("queue.pop")
+    for seed in range(rounds):
+        draw, lease, calls = random.Random(seed), 200 + 100 * seed, []
+        proxy.heal()
+        for concerns in [is_hold] * 6 + [is_extend] * 2:
+            late = delay(draw.choice([0, 0.04]), draw.choice([0, 0.04]))
+            proxy.on(concerns, draw.choice([late, late, late, reset, drop_answer]))
+        for step in draw.sample(range(6), 6):
+            commit = appending(job, step, ordered=draw.random() < 0.5)
+            calls += [
+                db.start("tx", calls=commit) if step else job.start("job.extend", lease=lease)
+            ]
+            calls[-1].ended.wait(draw.choice([0, 0.02]))
+        for call in calls:
+            call.result()
+        assert lease_left(api) > lease - 50, f"seed {seed}"

@@ -130,7 +130,7 @@ const TX_CALLS = {
   purge: (tx, a) => tx.purge(objects.get(a.queue)),
   check: (tx, a) => tx.check(a.key, objects.get(a.entry)),
   holds: (tx, a) => tx.holds(objects.get(a.lock)),
-  holds_job: (tx, a) => tx.holds(objects.get(a.job)),
+  holds_job: (tx, a) => tx.holds(objects.get(a.job), { ordered: a.ordered }),
   fan_out: (tx, a) =>
     tx.fanOut(objects.get(a.queue), a.parts.map(valueIn), {
       finalQueue: objects.get(a.then),

@@ -183,7 +183,7 @@ def add_calls(tx, calls):
         arguments = prepare(dict(call))
         op = arguments.pop("op")
         if op == "holds_job":
-            tx.holds(arguments["job"])
+            tx.holds(arguments.pop("job"), **arguments)
         elif op in ("fan_out", "batch_push_many"):
             getattr(tx, op)(values=arguments.pop("parts"), **arguments)
         elif op != "check":

@@ -3,14 +3,14 @@
 import contextlib
 import math
 import os
-import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
 from . import errors
 from ._net.outages import is_outage
 from ._net.request import Request, write_request
 from ._net.runtime import Flag, Task, log, now
 from ._net.session import ATTEMPT_TIMEOUT, Reply, Session, backoff
+from ._turns import Pending, able_to_end
 from ._values import Duration, Json, seconds
 
 _SHORTEST_ATTEMPT = 0.25  # otherwise no renewal of a very short lease would ever succeed
@@ -89,35 +89,13 @@ class WatchedLost(Lost):
         return await self._original.wait(timeout) and self.is_set()
 
 
-class Turn:
-    """The place of a transaction after those that hold its jobs, and have begun before it."""
-
-    def __init__(self, session: Session, ahead: list["Turn"]) -> None:
-        self.ended = session.runtime.flag()
-        self.since = now()
-        """When it began, or when it or one ahead has last succeeded."""
-        self.pid, self.thread = os.getpid(), threading.get_ident()
-        self._ahead = ahead
-        self._timeout = session.timeout
-
-    async def wait(self) -> None:
-        """Raises Unavailable after a timeout without any success, so that an outage ends a line."""
-        while self._ahead:
-            await (other := self._ahead[-1]).ended.wait()
-            self._ahead[-1:] = other._ahead  # it has some left if it was cancelled
-            self.since = max(self.since, other.since)
-            if now() >= self.since + self._timeout:
-                raise errors.Unavailable("earlier commits that hold the job have timed out")
-
-
-def last_turns(leases: Iterable["Lease | None"]) -> list[Turn]:
-    return [turn for lease in leases if lease for turn in lease.running_extensions()[-1:]]
-
-
 class Lease:
     """Counts its time from when a request was sent, so it ends here before it does in the cluster.
 
     A renewal sends `body` to `path`, with the seconds in the field `field`. `name` is for the log.
+
+    Renewals and the commits that hold a job are *extensions*. A retry must have the same body, so
+    an extension in flight can undo a longer one. Of those that overlap, the shortest counts.
     """
 
     is_revoked = False
@@ -141,7 +119,9 @@ class Lease:
         self._path, self._body, self._field = path, body, field
         self._keeper: Task | None = None
         self._is_returned = False
-        self._extensions: list[Turn] = []  # the transactions that hold the job, and have not ended
+        self._certain_ttl = ttl  # how much of the last renewal counts
+        self._extensions: dict[Pending, float] = {}  # those in flight, and their seconds
+        self._overlaps: dict[object, set[float]] = {}  # for a renewal, those that have ended since
 
     @property
     def left(self) -> float:
@@ -149,30 +129,67 @@ class Lease:
 
     @property
     def _until_renewal(self) -> float:
-        return self.left - self.ttl * 2 / 3
+        return self.left - self._certain_ttl * 2 / 3
 
     @property
     def is_due(self) -> bool:
         """Whether it is time for a renewal."""
         return self._until_renewal <= 0
 
-    async def renew(self, ttl: float, timeout: float, stop: Flag | None = None) -> None:
-        request = write_request(self._path, self._body | {self._field: ttl})
-        began = now()  # a replayed response stands for the first attempt
+    @contextlib.contextmanager
+    def extending(self, ttl: float | None = None) -> Iterator[float]:
+        """Surrounds the request of an extension. Yields its seconds: by default, the lease's."""
+        extension, length = Pending(self._session), self.ttl if ttl is None else ttl
         try:
-            await send_renewal(self._session, request, ttl, timeout, stop)
-        except _GONE as error:
-            if not is_outage(error):
-                self.revoke()
-            raise
-        self.ttl, self.lost._expiry = ttl, began + ttl
+            self._extensions[extension] = length
+            # Another thread's `extend` may have ended just before the line above.
+            yield max(length, self.ttl) if ttl is None else ttl
+        finally:
+            for lengths in self._overlaps.copy().values():
+                lengths.add(length)
+            self._extensions.pop(extension, None)
+            extension.ended.set()
+
+    async def renew(self, new_ttl: float | None, timeout: float, stop: Flag | None = None) -> None:
+        """Without `new_ttl`, the lease keeps its length, and one that was given up is left alone."""
+        with self.extending(new_ttl) as ttl:  # first, so that a nack either waits or is noticed
+            if self._is_returned and new_ttl is None:
+                return
+            request = write_request(self._path, self._body | {self._field: ttl})
+            began = now()  # a replayed response stands for the first attempt
+            ended = self._overlaps[renewal := object()] = {ttl}
+            try:
+                await send_renewal(self._session, request, ttl, timeout, stop)
+                if new_ttl is not None:
+                    self.ttl = new_ttl
+                pid, in_flight = os.getpid(), self._extensions.copy()
+                certain = min(ended | {in_flight[one] for one in in_flight if one.pid == pid})
+                self._certain_ttl, self.lost._expiry = certain, began + certain
+            except _GONE as error:
+                if not is_outage(error):
+                    self.revoke()
+                raise
+            finally:
+                del self._overlaps[renewal]
+
+    async def extend(self, ttl: float) -> None:
+        """Changes the lease's length, and repeats that after extensions that may undo it."""
+        await self.renew(ttl, self._session.timeout)
+        if self._certain_ttl >= ttl:
+            return
+        await self._join_extensions(shorter_than=ttl)
+        try:
+            await self.renew(None, self._session.timeout)
+        except errors.LeaseLost:
+            if self.left <= 0:  # otherwise an ack or a removal has followed the extension
+                raise
 
     async def confirm(self) -> None:
         """Renews at once if a wait has used up the time. Call it before anybody sees `lost`."""
         if self.is_due:
-            await self.renew(self.ttl, self._session.timeout)
+            await self.renew(None, self._session.timeout)
         if self.is_due:  # that took long, for example because a node has failed
-            await self.renew(self.ttl, self._session.timeout)
+            await self.renew(None, self._session.timeout)
 
     def keep(self) -> None:
         """Renews in the background from now on."""
@@ -182,7 +199,7 @@ class Lease:
         failures = 0
         while not await self.lost.wait(backoff(failures) if failures else self._until_renewal):
             try:
-                await self.renew(self.ttl, min(self.left, self._session.timeout), self.lost._flag)
+                await self.renew(None, min(self.left, self._session.timeout), self.lost._flag)
                 failures = 0
             except errors.Error as error:
                 failures += 1
@@ -193,30 +210,11 @@ class Lease:
             cause = "the process was paused, or code has held the GIL or blocked the event loop"
             log.warning("the renewal of %s came too late: %s", self.name, cause)
 
-    @contextlib.contextmanager
-    def extending(self, turn: Turn) -> Iterator[None]:
-        """Surrounds a transaction that extends the lease, so that `join` waits for it."""
-        self._extensions.append(turn)
-        try:
-            yield
-        finally:
-            self._extensions.remove(turn)
-
-    def running_extensions(self) -> list[Turn]:
-        """Those that can end while the caller waits.
-
-        Those of a fork's parent cannot. Nor can one that a signal handler has interrupted in this
-        thread, and the others may be waiting for that one.
-        """
-        if not self._extensions or self._session.runtime.can_cancel:  # tasks share their thread
-            return self._extensions
-        pid, thread = os.getpid(), threading.get_ident()
-        turns = [turn for turn in self._extensions.copy() if turn.pid == pid]
-        return [] if any(turn.thread == thread for turn in turns) else turns
-
-    async def join_extensions(self) -> None:
-        for turn in self.running_extensions().copy():
-            await turn.ended.wait()
+    async def _join_extensions(self, shorter_than: float = math.inf) -> None:
+        lengths = self._extensions.copy()
+        for extension in able_to_end(self._session, lengths):
+            if lengths[extension] < shorter_than:
+                await extension.ended.wait()
 
     def revoke(self) -> None:
         self.is_revoked = True
@@ -241,4 +239,4 @@ class Lease:
         """Waits until no renewal is under way. Call it after `end`."""
         if self._keeper:
             await self._keeper.join()
-        await self.join_extensions()
+        await self._join_extensions()

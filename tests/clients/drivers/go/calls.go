@@ -604,7 +604,11 @@ func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
 		case "holds":
 			tx.Holds(kept[*insi.Lock](c.Lock))
 		case "holds_job":
-			tx.HoldsJob(kept[*insi.Job](c.Job))
+			if job := kept[*insi.Job](c.Job); c.Ordered == nil || *c.Ordered {
+				tx.HoldsJob(job)
+			} else {
+				tx.HoldsJobUnordered(job)
+			}
 		case "fan_out":
 			tx.FanOut(kept[queue](c.Queue).Queue, slices.Collect(c.parts), kept[queue](c.Then).Queue, c.Value)
 		case "ack":

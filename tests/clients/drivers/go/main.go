@@ -51,7 +51,7 @@ type arguments struct {
 	Results, Deadline, Duration                    seconds
 	Keys, IDs                                      []string
 	Reverse, Exact, All, Evict, Events, Blind      bool
-	Values, Exists                                 *bool
+	Values, Exists, Ordered                        *bool
 	Index                                          *uint64
 	Offset, Length                                 int64
 	SHA256                                         value

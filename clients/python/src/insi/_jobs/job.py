@@ -14,6 +14,7 @@ from .._net.request import write_request
 from .._net.runtime import Coro, T, log, now
 from .._net.session import Session, backoff
 from .._net.tracer import UNTRACED, Span
+from .._turns import Line
 from .._tx import Call, Commit, Tx, commit, make_call
 from .._values import Duration, Entry, HasValue, JobEvent, Json, Value, decode, encode, seconds
 from . import parts
@@ -66,6 +67,7 @@ class Job(HasValue):
         self._lease = Lease(
             session, self._label, "/queue/extend", self._name, "lease", lease, expiry
         )
+        self._line = Line(session, self._label)
         self._calls = _JobCalls()
         self._is_settled = False
         self._is_acked_in_tx = False  # such an ack does not settle the job
@@ -161,12 +163,12 @@ class Job(HasValue):
             result=self._acknowledged,
             wait_for_space=self._wait_for_space,
             persist=self._persist_ack,
-            lease=self._lease,
+            follows=self._line,
             companions=Tx([], self._commit).delete(self._marker)._calls if self._marker else (),
         )
 
-    def _hold_call(self, calls: list[Call]) -> Call:
-        return hold_call(self, calls)
+    def _hold_call(self, calls: list[Call], ordered: bool) -> Call:
+        return hold_call(self, calls, ordered)
 
     async def _let_holds_begin(self) -> None:
         """A callback may have started a task or greenlet for a commit, which has not run yet."""
@@ -238,7 +240,7 @@ class Job(HasValue):
         self._check_wanted()
         self._heeds_loss, self._calls.is_open = True, False
         try:
-            await self._lease.join_extensions()
+            await self._line.join()
             if calls or self._result_ttl or self._marker:
                 with self._span.current() if self._span and not self._refusals else UNTRACED:
                     result = await commit(self._session, calls, first=self._ack_call())
@@ -286,6 +288,7 @@ class Job(HasValue):
         error = None if error is None else describe_error(error)
         self._settle()
         await self._lease.join()  # a renewal that came later would take the job back
+        await self._line.join()
         await self._send_nack(delay=delay, error=error)
 
     @noted
@@ -312,7 +315,7 @@ class Job(HasValue):
         """Ends what the handler has not awaited: commits with `holds`, and a return of the job."""
         if self._is_held or self._session.runtime.can_cancel:  # a task may not have called `holds`
             await self._session.runtime.pass_turn()
-        await self._lease.join_extensions()
+        await self._line.join()
         for call in self._returns.copy():
             if not self._is_settled:
                 await call()
@@ -326,6 +329,7 @@ class Job(HasValue):
         """Settles the job only if the nack succeeds, so that a worker can still send its own."""
         self._lease.end()
         await self._lease.join()
+        await self._line.join()
         await self._send_nack(**fields)
         self._settle()
 
@@ -333,8 +337,7 @@ class Job(HasValue):
         """Lets the lease end this many seconds from now. A worker does this by itself."""
         self._check_time()
         self._heeds_loss = True
-        ttl = self._lease.ttl if lease is None else seconds(lease)
-        await self._lease.renew(ttl, self._session.timeout)
+        await self._lease.extend(self._lease.ttl if lease is None else seconds(lease))
 
     async def _give_back(self) -> None:
         """Returns a job that was not begun. Before level 3 the attempt counts nevertheless."""
