@@ -54,6 +54,7 @@ OWN_CODE = {
         "deliver": "def deliver(job): raise ConnectionError",
         "crawl": "def crawl(job): job.lost.wait()",
         "write_page": "import time\ndef write_page(page): print(page); time.sleep(1)",
+        "generate(": "generate = iter",
         "call_api": "call_api = int",
         "price_of": "def price_of(order): return int(order) * 10",
         "otel": "from opentelemetry import trace; from opentelemetry.sdk.trace import TracerProvider"
@@ -64,6 +65,7 @@ OWN_CODE = {
         "crawl": "const crawl = (job: insi.Job) => new Promise((end) => (job.lost.onabort = end));",
         "writePage": "const writePage = (page: number) =>"
         " new Promise((end) => { console.log(page); setTimeout(end, 1000); });",
+        "generate(": "const generate = (text: string) => [...text];",
         "callApi": "const callApi = Number;",
         "priceOf": "const priceOf = (order: string) => Number(order) * 10;",
         "otel": 'import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";'
@@ -73,6 +75,8 @@ OWN_CODE = {
         "deliver": "deliver := func(context.Context, *insi.Job) error { return io.EOF }",
         "crawl": "crawl := func(c context.Context, _ *insi.Job) error { <-c.Done(); return nil }",
         "writePage": "writePage := func(page int) { fmt.Println(page); time.Sleep(time.Second) }",
+        "generate(": "generate := func(text string) func(func(string) bool) {"
+        ' return strings.SplitSeq(text, "") }',
         "callAPI": "callAPI := func(status string) int { return must(strconv.Atoi(status)) }",
         "priceOf": "priceOf := func(o string) int64 { return int64(must(strconv.Atoi(o))) * 10 }",
         "otel": "otel.SetTracerProvider(trace.NewTracerProvider())",

@@ -418,6 +418,23 @@ def _(example: Example, api: Client) -> None:
     assert [api.get(key).data for key in api.iterate("answer/").data] == ["to be"]
 
 
+@checks("Streaming tokens in order")
+def _(example: Example, api: Client) -> None:
+    example.start()
+    text = " ".join(map(str, range(300)))
+    page = scripts("guide/progress.md", "python", "Reporting progress")[1].replace("to be", text)
+    events = example.shell.run(python(page)).splitlines()
+    assert "".join(events) == "[start]" + text and len(events) < len(text) / 10
+
+
+@checks("Concurrent commits")
+def _(example: Example, api: Client) -> None:
+    fill(api, "imports", "a b c")
+    example.start()
+    until(lambda: lengths(api, "imports") == (0, 0, 0), "the import is done", 30)
+    assert api.iterate("row/").data == ["row/a", "row/b", "row/c"]
+
+
 @checks("Cancelling a job")
 def _(example: Example, api: Client) -> None:
     example.run()
