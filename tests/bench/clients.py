@@ -16,6 +16,7 @@
     jobs     each library's worker, next to those of BullMQ and RQ on such a Redis
     celery   Celery with INSI as its broker and backend, next to Celery on such a Redis
     calls    each library, next to a bare loop over its HTTP library
+    holds    its commits that hold one job, with and without order, if responses are 10 ms late
     memory   its private memory early and late in many reads, and with a small and a large blob
 
 All parts but the first two have one node. Settings are the defaults, and values have 64 bytes. The
@@ -39,6 +40,7 @@ sys.path[1:1] = [str(Path(__file__).parents[1] / folder) for folder in ("system"
 
 from chart import OTHER_BUILD, Row, add_row
 from conformance.driver import NAMES, PROGRAMS, command, environment
+from conformance.proxy import Proxy
 from servers import Etcd, JetStream, redis, version
 from transactions import take_turns
 
@@ -340,6 +342,25 @@ def measure_celery(options):
 
 
 @on_one_node
+def measure_holds(options: argparse.Namespace, ours: list[Build]) -> None:
+    def load(name: str, ordered: int, count: int) -> Run:
+        expect(api.push("held", VALUE), 200)
+        variables = {"INSI_ENDPOINT": proxy.urls[0], "INSI_API_KEY": api.token}
+        return Run(variables, name, "holds", count, CALLERS, ordered)
+
+    table, api = Table("ordered"), ours[0].api
+    expect(api.queue_new("held"), 200)
+    with contextlib.closing(Proxy(ours[0].cluster.nodes)) as proxy:
+        proxy.late_by[0] = 0.01
+        for name in NAMES:
+            loads = [sized(functools.partial(load, name, one), options.seconds) for one in (0, 1)]
+            rate, base = map(statistics.median, take_turns(options, "rate", *loads))
+            table.add(f"{name}: unordered holds, {CALLERS} at a time", [rate], "/s", base)
+            proxy.requests, proxy.pipelines = [], []
+    table.print()
+
+
+@on_one_node
 def measure_memory(options, ours):
     table, api, run = Table(), ours[0].api, ours[0].run
     for name in NAMES:
@@ -366,6 +387,7 @@ PARTS = {
     "jobs": measure_jobs,
     "celery": measure_celery,
     "calls": measure_calls,
+    "holds": measure_holds,
     "memory": measure_memory,
 }
 USUAL = ["peers", "large", "redis", "single", "quiet", "burst", "page", "jobs", "celery"]

@@ -46,6 +46,14 @@ async function work(count, concurrency) {
   await db.queue("bench").work(handler, { concurrency, signal: stop.signal });
 }
 
+async function holds(count, tasks, ordered) {
+  const [begun, options] = [performance.now(), { ordered: ordered === 1 }];
+  const job = await db.queue("held").pop();
+  await repeat(() => db.tx().holds(job, options).set("bench", value).commit(), count, tasks);
+  await job.ack();
+  return { seconds: (performance.now() - begun) / 1000 };
+}
+
 async function blob(size) {
   async function* generate() {
     for (let left = size; left > 0; left -= 65536) yield Buffer.alloc(Math.min(left, 65536), 1);
@@ -99,5 +107,7 @@ async function measure(mode, count, tasks, restMs) {
 
 const mode = process.argv[2];
 const numbers = process.argv.slice(3).map(Number);
-console.log(JSON.stringify(await (mode === "soak" ? soak(...numbers) : measure(mode, ...numbers))));
+console.log(
+  JSON.stringify(await ({ soak, holds }[mode]?.(...numbers) ?? measure(mode, ...numbers))),
+);
 await db.close();

@@ -52,6 +52,16 @@ async def work(count, tasks):
         await enough.wait()
 
 
+async def holds(count: int, tasks: int, ordered: int) -> None:
+    job = await db.queue("held").pop()
+
+    async def commit() -> None:
+        await db.tx().holds(job, ordered=bool(ordered)).set("bench", VALUE).commit()
+
+    await repeat(commit, count, tasks)
+    await job.ack()
+
+
 async def blob(size):
     await db.blobs.put("bench", (CHUNK[: size - sent] for sent in range(0, size, len(CHUNK))))
     received = 0
@@ -82,9 +92,9 @@ async def main(mode, *numbers):
     async with db, aiohttp.ClientSession() as http:
         if mode == "soak":
             return await soak(*numbers)
-        if mode in ("work", "blob"):
+        if mode in ("work", "holds", "blob"):
             began = time.perf_counter()
-            await {"work": work, "blob": blob}[mode](*numbers)
+            await {"work": work, "holds": holds, "blob": blob}[mode](*numbers)
         else:
             count, tasks = numbers
             calls = {"get": lambda: db.get("bench"), "set": lambda: db.set("bench", VALUE)}

@@ -62,6 +62,16 @@ def work(count, threads):
         enough.wait()
 
 
+def holds(count: int, threads: int, ordered: int) -> None:
+    job = db.queue("held").pop()
+
+    def commit() -> None:
+        db.tx().holds(job, ordered=bool(ordered)).set("bench", VALUE).commit()
+
+    repeat(commit, count, threads)
+    job.ack()
+
+
 def blob(size):
     db.blobs.put("bench", (CHUNK[: size - sent] for sent in range(0, size, len(CHUNK))))
     assert sum(map(len, db.blobs.get("bench"))) == size
@@ -88,9 +98,9 @@ def soak(seconds, threads):
 def main(mode, *numbers):
     if mode == "soak":
         return soak(*numbers)
-    if mode in ("work", "blob"):
+    if mode in ("work", "holds", "blob"):
         began = time.perf_counter()
-        {"work": work, "blob": blob}[mode](*numbers)
+        {"work": work, "holds": holds, "blob": blob}[mode](*numbers)
     else:
         count, threads, *rest = numbers
         calls = {"get": lambda: db.get("bench"), "set": lambda: db.set("bench", VALUE)}

@@ -23,7 +23,8 @@ import (
 
 func main() {
 	if len(os.Args) < 3 {
-		log.Fatal("usage: bench get|set|bare-get|bare-set|work COUNT N, bench soak SECONDS N, or bench blob BYTES")
+		log.Fatal("usage: bench get|set|bare-get|bare-set|work COUNT N, bench holds COUNT N ORDERED, " +
+			"bench soak SECONDS N, or bench blob BYTES")
 	}
 	count, parallel := must(strconv.ParseInt(os.Args[2], 10, 64)), 1
 	if len(os.Args) > 3 {
@@ -48,6 +49,13 @@ func main() {
 		repeat(count, parallel, calls[mode])
 	case mode == "work":
 		work(ctx, db, count, parallel)
+	case mode == "holds" && len(os.Args) > 4:
+		job, holds := must(db.Queue("held").Pop(ctx, 0)), (*insi.Tx).HoldsJobUnordered
+		if os.Args[4] == "1" {
+			holds = (*insi.Tx).HoldsJob
+		}
+		repeat(count, parallel, func() { must(holds(db.Tx(), job).Set("bench", value).Commit(ctx)) })
+		must(job.Tx.Commit(ctx))
 	case mode == "blob":
 		transfer(ctx, db, count)
 	case mode == "soak":
