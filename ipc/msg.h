@@ -28,7 +28,7 @@
     X(BACKUP_ANSWER, 61, 3, RAFT, GATEWAY)                                                         \
     X(LOG_ASK, 62, 3, GATEWAY, RAFT)                                                               \
     X(LOG_ANSWER, 63, 3, RAFT, GATEWAY)                                                            \
-    X(RESUME, 20, 3, WORKER, RAFT)                                                                 \
+    X(RESUME, 20, 4, WORKER, RAFT)                                                                 \
     X(APPLY, 21, 8, RAFT, WORKER)                                                                  \
     X(APPLY_END, 22, 1, RAFT, WORKER)                                                              \
     X(APPLIED, 23, 4, WORKER, RAFT)                                                                \

@@ -10,6 +10,7 @@ static void msg_resume_fields(const struct fields *fields, struct msg_resume *ms
     field_u64(fields, &msg->applied_index);
     field_fixed(fields, msg->lineage, RAFT_LINEAGE_BYTES);
     field_u64(fields, &msg->state_hash);
+    field_u64(fields, &msg->level);
 }
 LINK_MESSAGE(resume, MSG_RESUME)
 

@@ -64,6 +64,7 @@ struct msg_resume {
     uint64_t applied_index;
     uint8_t lineage[RAFT_LINEAGE_BYTES];
     uint64_t state_hash;
+    uint64_t level; /* the cluster's, at applied_index */
 };
 int msg_resume_send(struct link *link, const struct msg_resume *msg);
 int msg_resume_decode(struct msg_resume *msg, struct unpack *body);

@@ -144,7 +144,8 @@ static void replica_recover(struct replica *replica)
  *    there. If the log is complete, the core gets all of it.
  * 3. If the log begins after every good snapshot, the entries before it are lost. A node that is
  *    alone then stops. A node of a cluster continues with its log. Unless that has a config,
- *    it knows no members, and does not stand for election. It gets a snapshot from the leader.
+ *    it knows no members, and does not stand for election. docs/internals/snapshots.md says how it
+ *    learns each fact of the lost manifest.
  * 4. On a rescue node, the entries before the point are committed, and only the workers read them.
  *    The core begins after them, because it needs memory for each entry.
  */
@@ -246,6 +247,7 @@ static void replica_find_base(struct replica *replica, struct wal_state *state,
     if (!oldest) {
         base->snapshot_index = base->index;
         replica_miss_snapshots(replica, state);
+        level_note_base(&replica->level, base->index, 0);
         return;
     }
     base->index = oldest->index;
@@ -253,7 +255,7 @@ static void replica_find_base(struct replica *replica, struct wal_state *state,
     base->config_index = oldest->config_index;
     replica->group.members = oldest->members;
     cluster_time_note(&replica->time, oldest->stamp_ms);
-    level_note(&replica->level, oldest->index, oldest->level);
+    level_note_base(&replica->level, oldest->index, oldest->level);
 }
 
 /* Rule 4. */

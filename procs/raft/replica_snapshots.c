@@ -26,6 +26,11 @@ static bool replica_on_snapshot_begins(void *arg, struct snapshot *out)
     out->index = index;
     out->term = raft_term_at(replica->raft, index);
     out->stamp_ms = cluster_time_last_ms(&replica->time);
+    if (out->stamp_ms == 0) { /* the last stamp may be lost with a snapshot, but it has passed */
+        if (!board_has_cluster_time(replica->board))
+            return false;
+        out->stamp_ms = board_cluster_time_ms(replica->board);
+    }
     out->level = level_at(&replica->level, index);
     memcpy(out->cluster, replica->streams.lineage, sizeof(out->cluster));
     (void)raft_config_at(replica->raft, index, &out->config_index);

@@ -259,8 +259,7 @@ static void replica_install(struct replica *replica, const struct raft_update *u
     if (group_is_member(&replica->group))
         joining_note_member(&replica->joining);
     cluster_time_note(&replica->time, newest->stamp_ms);
-    level_note_end(&replica->level, 0);
-    level_note(&replica->level, newest->index, newest->level);
+    level_note_base(&replica->level, newest->index, newest->level);
     records_note_entry(&replica->copies.records, newest->index, true);
     history_on_install(&replica->history, update->install_index);
     wal_reset(replica->wal, update->install_index, update->install_term);

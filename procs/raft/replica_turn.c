@@ -151,6 +151,17 @@ static void replica_on_workers_ok(void *arg, bool ok)
     replica_step(arg, &event);
 }
 
+static void replica_on_worker_accepted(void *arg, const struct msg_resume *resume)
+{
+    struct replica *replica = arg;
+    const int error = level_note_state(&replica->level, resume->applied_index, resume->level);
+    if (error == 0)
+        return;
+    LOG_ERROR("log_refused", LOG_STR("reason", "written by a newer release; install it again"),
+              LOG_U64("level", resume->level));
+    replica_give_up(replica, error);
+}
+
 static void replica_on_failed(void *arg, int error)
 {
     replica_fail_read(arg, error);
@@ -205,6 +216,7 @@ void replica_hook_workers(struct replica *replica, struct worker_streams_hooks *
     *hooks = (struct worker_streams_hooks){.applied = replica_on_applied,
                                            .workers_ok = replica_on_workers_ok,
                                            .resumes = replica_on_worker_resumes,
+                                           .accepted = replica_on_worker_accepted,
                                            .propose = replica_on_worker_proposes,
                                            .failed = replica_on_failed,
                                            .choose = replica_on_worker_lacks,
@@ -261,11 +273,12 @@ static void replica_report_space(struct replica *replica)
         cluster_space_send(&replica->space, leader);
 }
 
-/* A new leader's commit index proves nothing until it includes an entry of the leader's term. */
+/* A new leader's commit index proves nothing until it includes an entry of the leader's term.
+ * Gateways trust the level on the board from here on, so it must be known. */
 static void replica_show_caught_up(struct replica *replica)
 {
     const uint64_t index = replica->streams.commit_index;
-    if (board_caught_up(replica->board) != BOARD_INDEX_UNKNOWN ||
+    if (board_caught_up(replica->board) != BOARD_INDEX_UNKNOWN || replica->level.awaits_state ||
         replica->group.leader == RAFT_NONE || index == 0 ||
         raft_term_at(replica->raft, index) != replica->group.term)
         return;

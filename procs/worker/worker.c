@@ -218,7 +218,8 @@ uint64_t worker_applied_index(const struct worker *worker)
 void worker_resume(struct worker *worker)
 {
     struct msg_resume resume = {.applied_index = worker->applier.last_index,
-                                .state_hash = worker->applier.state_hash};
+                                .state_hash = worker->applier.state_hash,
+                                .level = worker->applier.level};
 
     if (worker->stream == STREAM_ENDED || !link_is_up(worker->raft))
         return;

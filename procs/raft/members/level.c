@@ -1,8 +1,11 @@
 /* level.c - tracks and raises the cluster's level. */
 #include "procs/raft/members/level.h"
 
+#include <sys/param.h>
+
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/error.h"
 #include "base/limits.h"
 #include "base/log.h"
 #include "ipc/entry.h"
@@ -11,13 +14,13 @@
 /* A node that connected this recently may still join. */
 #define LEVEL_JOIN_NS (PEERS_LINGER_MS * NS_PER_MS)
 
-/* ---- rule 1 ---- */
+/* ---- rules 1 and 4 ---- */
 
 void level_note(struct level *level, uint64_t index, uint32_t to)
 {
     CHECK(to <= INSI_LEVEL);
     for (uint32_t i = 1; i <= to; i++)
-        if (level->raised_at[i] == 0)
+        if (level->raised_at[i] == 0 || level->raised_at[i] > index)
             level->raised_at[i] = index;
 }
 
@@ -26,6 +29,26 @@ void level_note_end(struct level *level, uint64_t last_index)
     for (uint32_t i = 1; i <= INSI_LEVEL; i++)
         if (level->raised_at[i] > last_index)
             level->raised_at[i] = 0;
+}
+
+void level_note_base(struct level *level, uint64_t index, uint32_t at)
+{
+    level_note_end(level, 0);
+    level_note(level, index, at);
+    level->awaits_state = at == 0;
+}
+
+/* A map may have damage that no scrub has found yet, so it counts only if nothing else does. */
+int level_note_state(struct level *level, uint64_t index, uint64_t at)
+{
+    if (!level->awaits_state)
+        return 0;
+    if (at > INSI_LEVEL)
+        return E_VERSION;
+    level_note(level, index, (uint32_t)at);
+    level->awaits_state = false;
+    level->state_index = index;
+    return 0;
 }
 
 uint32_t level_at(const struct level *level, uint64_t index)
@@ -107,7 +130,7 @@ void level_recheck(struct level *level)
 void level_turn(struct level *level, uint64_t commit_index)
 {
     const struct group *group = level->options.group;
-    uint32_t known = level_at(level, commit_index);
+    uint32_t known = level_at(level, MAX(commit_index, level->state_index));
     if (known > level->known) {
         LOG_INFO("cluster_level", LOG_U64("level", known),
                  LOG_U64("since_index", level->raised_at[known]));

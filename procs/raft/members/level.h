@@ -9,6 +9,9 @@
  *      cluster: they are about to join, and a higher level would keep them out.
  *   3. Nodes disconnect peers that do not know the cluster's level (peers_set_level). The leader
  *      also disconnects peers that do not know the level that its log will raise the cluster to.
+ *   4. If the log was cut and its snapshot is lost, the level is not known until a worker reports
+ *      that of its state. The same holds for a snapshot of level 0, because releases up to 1.0.0
+ *      wrote 0 after such a loss. A leader does not wait, because workers ignore a needless raise.
  *
  * Everything in the options is borrowed for life.
  */
@@ -38,11 +41,19 @@ struct level { /* zeroed before first use */
     uint64_t raised_at[INSI_LEVEL + 1]; /* where each level began; 0: the log is not at it */
     uint32_t known;                     /* the cluster's level */
     uint32_t logged_level;              /* the last proposed level that was logged */
+    bool awaits_state;                  /* rule 4: the cluster may be above `known` */
+    uint64_t state_index;               /* of the state that has ended this wait; it is committed */
 };
 
-/* ---- rule 1: every change of the log, from its loading on ---- */
+/* ---- rules 1 and 4: every change of the log, from its loading on ---- */
 
-/* The log has an entry of this level (usually 0), or continues from a snapshot of this level. */
+/* The log now begins after this index, with a snapshot of this level. 0: the snapshot is lost, or
+ * does not prove a level. */
+void level_note_base(struct level *level, uint64_t index, uint32_t at);
+/* The log continues a worker's state, which has this level. E_VERSION: that level is needed, and
+ * this release does not know it. */
+int level_note_state(struct level *level, uint64_t index, uint64_t at);
+/* The log is at least at this level from this index on. Most entries have level 0. */
 void level_note(struct level *level, uint64_t index, uint32_t to);
 /* The log now ends here. */
 void level_note_end(struct level *level, uint64_t last_index);

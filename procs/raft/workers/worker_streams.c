@@ -316,6 +316,7 @@ static void worker_stream_resume(struct worker_stream *stream)
         stream->state_hash = resume->state_hash;
     stream->checkpoint_index = 0;
     if (verdict == WORKER_FITS) {
+        streams->hooks.accepted(streams->hooks.arg, resume);
         worker_stream_accept(stream);
     } else if (verdict == WORKER_BEHIND) {
         worker_stream_load(stream);

@@ -27,6 +27,8 @@ struct worker_streams_hooks {
     void (*workers_ok)(void *arg, bool ok);
     /* A worker reports its state, which has not been judged yet. */
     void (*resumes)(void *arg, enum proc worker, const struct msg_resume *resume);
+    /* That state belongs to this log, which has all entries after it. */
+    void (*accepted)(void *arg, const struct msg_resume *resume);
     /* A worker proposes this command, which is borrowed. is_for_all: every worker applies it. */
     void (*propose)(void *arg, enum proc worker, struct slice command, bool is_for_all);
     /* The log cannot be read, or an entry cannot be decoded (E_VERSION). Does not return. */

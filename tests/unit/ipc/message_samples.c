@@ -139,7 +139,7 @@ const struct sample samples[] = {
      send_change_answer,
      decode_change_answer,
      {.change_answer = {BIG, E_CONFLICT, BYTES("node3 is a member already")}}},
-    {MSG_RESUME, send_resume, decode_resume, {.resume = {BIG, LINEAGE, BIG + 1}}},
+    {MSG_RESUME, send_resume, decode_resume, {.resume = {BIG, LINEAGE, BIG + 1, 10}}},
     {MSG_RESUME_OK, send_resume_ok, decode_resume_ok, {.resume_ok = {LINEAGE}}},
     {MSG_REBUILD, send_rebuild, decode_rebuild, {{BYTES("")}}},
     {MSG_APPLY,

@@ -89,6 +89,7 @@ Test(message_values, a_lineage_has_sixteen_bytes)
         pack_u64(&pack, 5);
         pack_bytes(&pack, slice_of(bytes, len));
         pack_u64(&pack, 7);
+        pack_u64(&pack, 10);
         unpack_init(&body, buf_slice(&buf));
         cr_assert_eq(msg_resume_decode(&got.resume, &body), expected, "%zu", len);
         buf_fini(&buf);

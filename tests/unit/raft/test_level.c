@@ -230,6 +230,43 @@ Test(level, a_restarted_process_does_not_lower_the_level_on_the_board)
     cr_assert_eq(board_level(board), INSI_LEVEL);
 }
 
+/* ---- a lost snapshot ---- */
+
+Test(level, a_state_replaces_a_lost_snapshot)
+{
+    level_note_base(&level, 100, 0);
+    level_note(&level, 130, INSI_LEVEL); /* not committed */
+    level_turn(&level, 100);
+    cr_assert(level.awaits_state);
+    cr_assert_eq(level_note_state(&level, 120, 3), 0);
+    cr_assert_not(level.awaits_state);
+    level_turn(&level, 100);
+    cr_assert_eq(board_level(board), 3, "what a worker has applied is committed");
+    level_note_end(&level, 125);
+    cr_assert_eq(level_at(&level, 125), 3);
+}
+
+Test(level, a_state_confirms_level_0)
+{
+    level_note_base(&level, 100, 0);
+    cr_assert_eq(level_note_state(&level, 100, 0), 0);
+    cr_assert_not(level.awaits_state);
+    cr_assert_eq(level_at(&level, 100), 0);
+}
+
+Test(level, a_state_does_not_overrule_a_snapshot)
+{
+    level_note_base(&level, 100, 3);
+    cr_assert_eq(level_note_state(&level, 120, 7), 0);
+    cr_assert_eq(level_at(&level, 120), 3);
+}
+
+Test(level, the_state_of_a_newer_release_is_refused)
+{
+    level_note_base(&level, 100, 0);
+    cr_assert_eq(level_note_state(&level, 120, INSI_LEVEL + 1), E_VERSION);
+}
+
 /* ---- an old member that comes back ---- */
 
 static unsigned joins_heard(void)
