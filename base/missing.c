@@ -51,8 +51,8 @@ void missing_describe_members(char out[MISSING_TEXT_BYTES], const char *node, co
     }
     snprintf(
         out, MISSING_TEXT_BYTES,
-        "has had no majority since %s: %s %s; start enough of them with their data, or, if that "
-        "is lost for good, follow docs/operations/runbook.md (insid --as %s --found-anew)",
+        "has had no majority since %s: %s %s; start enough of them with their data. If they run, "
+        "read in their logs whether they refuse %s. See 'No leader' in docs/operations/runbook.md",
         since, list,
         strchr(list, ',') ? "do not answer or have lost their data"
                           : "does not answer or has lost its data",

@@ -147,8 +147,7 @@ static void peer_in_on_messages(struct inbound *in, const struct peer_head *head
     memcpy(peer->info.cluster, head->cluster, WAL_CLUSTER_BYTES);
     if (!peer->is_member)
         peer->wanted_until_ns = peer->info.heard_ns + PEERS_LINGER_MS * NS_PER_MS;
-    if (peer->out.phase == PEER_PHASE_IDLE)
-        peer_out_dial(peer);
+    peer_out_on_frame(peer);
     unpack_init(&frame, messages);
     while (unpack_more(&frame)) {
         struct slice bytes = unpack_bytes(&frame);

@@ -129,6 +129,7 @@ static void peer_out_hang_up(struct peer *peer, const char *reason)
         LOG_INFO(was_up ? "peer_down" : "peer_not_reached", LOG_STR("peer", peer->info.name),
                  LOG_STR("address", out->address), LOG_STR("reason", reason));
     out->is_logged = true;
+    out->has_failed_handshake = !was_up && out->phase > PEER_PHASE_DIALING;
     peer_out_disconnect(peer);
     peer->info.is_up = false;
     if (was_steady)
@@ -247,7 +248,7 @@ static void peer_out_resolve(struct peer *peer)
     helper_give(peers->helper, &lookup->job);
 }
 
-void peer_out_dial(struct peer *peer)
+static void peer_out_dial(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
     const char *place = out->phase == PEER_PHASE_IDLE ? peer_out_choose_place(peer) : NULL;
@@ -273,6 +274,7 @@ void peer_out_redial(struct peer *peer)
     peer_out_disconnect(peer);
     peer->info.is_up = false;
     out->tries = 0;
+    out->has_failed_handshake = false;
     out->delay_ms = OUT_DELAY_MIN_MS;
     peer_out_retry_later(peer);
     if (was_up && peer->peers->hooks.down)
@@ -286,6 +288,12 @@ void peer_out_on_heard(struct peer *peer, uint64_t trip_ns)
         peer_out_now(peer) - out->since_ns >= 2 * trip_ns + OUT_DIAL_LEAST_NS)
         peer_out_disconnect(peer);
     if (out->phase == PEER_PHASE_IDLE)
+        peer_out_dial(peer);
+}
+
+void peer_out_on_frame(struct peer *peer)
+{
+    if (!peer->out.has_failed_handshake || peer->out.timer.due_ns == 0)
         peer_out_dial(peer);
 }
 
@@ -368,6 +376,12 @@ struct peer *peers_introduce(struct peers *peers, const struct peer_head *head,
 
 /* ---- identification ---- */
 
+const struct peer_sockaddr *peer_unidentified_address(const struct peer *peer)
+{
+    const bool is_identified = peer->info.id != RAFT_NONE || peer->out.was_welcomed;
+    return is_identified || peer->out.accepted.len == 0 ? NULL : &peer->out.accepted;
+}
+
 static void peer_out_greet(struct peer *peer, uint32_t level)
 {
     struct peer_out *out = &peer->out;
@@ -426,6 +440,7 @@ static void peer_out_open(struct peer *peer, const struct peer_head *head,
     struct peers *peers = peer->peers;
     struct peer_out *out = &peer->out;
     const struct sockaddr_storage *to = &peer_out_target(out)->storage;
+    out->was_welcomed = true;
     if (!peer_out_is_right(peer, head, hello))
         return;
     if (peer_judge(peer, head, hello, to) != PEER_RULING_ACCEPT ||
@@ -558,6 +573,7 @@ static void peer_out_on_dialed(struct peer *peer)
         peer_out_hang_up(peer, log_errno_text(errno));
         return;
     }
+    out->accepted = *peer_out_target(out);
     if (peer->peers->tls) {
         peer_socket_secure(&out->socket, peer_tls_begin(peer->peers->tls, out->socket.fd, true));
         peer_out_set_phase(peer, PEER_PHASE_HANDSHAKE);

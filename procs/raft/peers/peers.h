@@ -39,6 +39,7 @@
 
 struct peers;
 struct peer;
+struct peer_sockaddr;
 
 struct peer_info {
     char name[LIMIT_NODE_ID_BYTES];
@@ -149,6 +150,9 @@ const struct peer_info *peer_info(const struct peer *peer);
 void peer_set_release(struct peer *peer, struct slice release); /* as it reported */
 bool peer_is_cut_off(const struct peer *peer);                  /* by peers_set_level */
 void peer_note_followed(struct peer *peer);                     /* sets has_followed */
+/* The address that has accepted a connection for this peer, although no node has ever identified
+ * itself there. Otherwise NULL. */
+const struct peer_sockaddr *peer_unidentified_address(const struct peer *peer);
 /* Whether this process is at the address of the member with its name (peer_claim.h). */
 bool peer_is_at_home(const struct peer *peer);
 struct wal_entry_id peer_waiting_start(const struct peer *peer); /* see struct peer_seat */

@@ -54,9 +54,12 @@ struct peer_out {
     unsigned place;                 /* its position in peer_list_places */
     unsigned failures[PEER_PLACES]; /* at each position; chooses among a host name's addresses */
     unsigned delay_ms;
-    uint64_t since_ns;         /* when this phase began */
-    bool is_logged;            /* this outage was logged, and no peer_up since */
-    struct log_limit up_limit; /* of peer_up for one process */
+    bool has_failed_handshake;     /* the last attempt connected, but did not get up */
+    bool was_welcomed;             /* a WELCOME has ever arrived, even that of another node */
+    struct peer_sockaddr accepted; /* the last address that took a connection; len 0: none */
+    uint64_t since_ns;             /* when this phase began */
+    bool is_logged;                /* this outage was logged, and no peer_up since */
+    struct log_limit up_limit;     /* of peer_up for one process */
     struct peer_lookup *lookup;
     uint8_t own_nonce[PEER_NONCE_BYTES], nonce[PEER_NONCE_BYTES]; /* nonce: the listener's */
     uint64_t number;                                              /* of the last frame */
@@ -172,12 +175,14 @@ struct peer *peers_introduce(struct peers *peers, const struct peer_head *head,
                              const struct peer_hello *hello, const struct sockaddr_storage *from);
 void peer_out_flush(struct peer *peer);
 void peer_out_fini(struct peer *peer);
-void peer_out_dial(struct peer *peer); /* at once if it is idle */
 /* Ends the connection, or the attempt, and soon dials the first of its addresses. */
 void peer_out_redial(struct peer *peer);
 /* The peer has a new connection to this node, so it is up. If it has not answered this node's first
  * packet within twice this round trip, the packet was lost: dials again. */
 void peer_out_on_heard(struct peer *peer, uint64_t trip_ns);
+/* A frame of the peer has arrived, so the network may work again: dials at once, unless the last
+ * attempt failed in the handshake, which would only fail again. */
+void peer_out_on_frame(struct peer *peer);
 
 /* peer_send.c */
 #define PEER_OUT_KEEP_BYTES (64u << 10) /* of the open frame's buffer while idle */

@@ -9,6 +9,7 @@
 #include "procs/raft/members/group.h"
 #include "procs/raft/members/recovery_id.h"
 #include "procs/raft/peers/peer_cluster.h"
+#include "procs/raft/peers/peer_probe.h"
 #include "procs/raft/recovery/join_loop.h"
 #include "procs/raft/recovery/survivors.h"
 
@@ -21,7 +22,9 @@ struct inquirer {
     bool waits_for_all;
     struct log_limit wait_log_limit;
     uint64_t begin_ns;
-    uint64_t answered; /* bit i: config->nodes[i] has answered that it knows no leader */
+    uint64_t answered;     /* bit i: config->nodes[i] has answered that it knows no leader */
+    uint64_t found;        /* bit i: a probe has found a node at its address */
+    uint64_t probe_due_ns; /* the inquiry continues until then */
 };
 
 /* 0 for a node that the file does not name. */
@@ -118,10 +121,34 @@ static void inquiry_sum_up(const struct inquirer *inquirer)
         inquirer->out->finding = INQUIRY_NOT_ASKED;
 }
 
+/* Returns false if it has found a node for the first time, which gets more time to answer. */
+static bool inquiry_probe(struct inquirer *inquirer)
+{
+    const struct process_founding *founding = &inquirer->join.process->founding;
+    const uint64_t found_before = inquirer->found;
+    if (founding->replaces_cluster || founding->only_if_new || founding->choice)
+        return true;
+    for (struct peer *peer = NULL; (peer = peers_next(inquirer->join.peers, peer));) {
+        const struct peer_sockaddr *address = peer_unidentified_address(peer);
+        const uint64_t bit = inquiry_bit(inquirer, peer_info(peer));
+        if (!address || !peer_probe_finds_node(address))
+            continue;
+        if (found_before & bit) {
+            inquiry_note(inquirer->out, INQUIRY_UNIDENTIFIED, peer_info(peer));
+            return true;
+        }
+        inquirer->found |= bit;
+    }
+    inquirer->probe_due_ns = clock_boot_ns() + PEERS_HELLO_MS * NS_PER_MS;
+    return inquirer->found == found_before;
+}
+
 static void inquiry_on_tick(void *arg)
 {
     struct inquirer *inquirer = arg;
-    if (loop_now_ns(inquirer->join.loop) - inquirer->begin_ns < inquiry_wait_ns(inquirer))
+    const uint64_t now_ns = loop_now_ns(inquirer->join.loop);
+    if (now_ns - inquirer->begin_ns < inquiry_wait_ns(inquirer) ||
+        now_ns < inquirer->probe_due_ns || !inquiry_probe(inquirer))
         return;
     inquiry_sum_up(inquirer);
     loop_stop(inquirer->join.loop);
@@ -156,6 +183,11 @@ const char *inquiry_objection(const struct inquiry *inquiry)
         return "the peer belongs to a cluster that may have a leader, so nothing was changed. Its "
                "answer did not arrive: check that it can reach this node's raftBinding. To replace "
                "its cluster in any case, add --replace-cluster";
+    case INQUIRY_UNIDENTIFIED:
+        return "a node runs at the peer's address and may have a leader, so nothing was changed. "
+               "The handshake with it fails: compare tls and instanceSecret on both nodes, and "
+               "read peer_refused in its log. To replace its cluster in any case, add "
+               "--replace-cluster";
     case INQUIRY_NOT_ASKED:
         return "cannot ask the other nodes whether they have a leader, so nothing was changed. "
                "Check that this node is stopped, and that it can listen at its raftBinding. To "

@@ -9,6 +9,12 @@
  * INQUIRY_REACH_NS, and then named in a warning. A node that has a cluster but no leader may be in
  * an election, and is waited for as long as survivors.h waits. With --if-new, the inquiry does
  * not end before it has reached all nodes, or one that has a cluster.
+ *
+ * A node with another tls or instanceSecret cannot be asked, but may serve clients. So before the
+ * inquiry ends, it probes each address that has accepted a connection without an identification
+ * (peers/peer_probe.h). A node that it finds may have only just started, so it asks for
+ * PEERS_HELLO_MS more, and then probes again. --replace-cluster, --if-new and --resolve do not
+ * probe.
  */
 #ifndef INSI_RAFT_INQUIRY_H
 #define INSI_RAFT_INQUIRY_H
@@ -21,10 +27,11 @@
 
 /* The highest finding counts. */
 enum inquiry_finding {
-    INQUIRY_NO_CLUSTER, /* no node that was reached belongs to a cluster */
-    INQUIRY_NO_LEADER,  /* the node belongs to one, and knows no leader */
-    INQUIRY_NO_ANSWER,  /* it belongs to one, and its answer did not arrive */
-    INQUIRY_NOT_ASKED,  /* this node cannot listen for answers */
+    INQUIRY_NO_CLUSTER,   /* no node that was reached belongs to a cluster */
+    INQUIRY_NO_LEADER,    /* the node belongs to one, and knows no leader */
+    INQUIRY_NO_ANSWER,    /* it belongs to one, and its answer did not arrive */
+    INQUIRY_UNIDENTIFIED, /* a node runs at its address, but no handshake succeeds */
+    INQUIRY_NOT_ASKED,    /* this node cannot listen for answers */
     INQUIRY_LEADER
 };
 

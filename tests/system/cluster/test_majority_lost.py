@@ -43,7 +43,8 @@ def test_one_of_three_continues_and_old_members_stay_out(make_three):
     root.close()
     for text in (refusal(leader), majority_lost(leader), status(leader), change):
         assert f": {names} do not answer or have lost their data; " in text
-        assert f"insid --as {leader.id} --found-anew" in text
+        assert f"in their logs whether they refuse {leader.id}" in text
+        assert "runbook.md" in text and "--found-anew" not in text
 
     three.allow("event=cluster_replaced", "event=cluster_differs", "event=rebuild_ordered")
     mark = three.scratch.file("killed")

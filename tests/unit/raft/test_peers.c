@@ -491,6 +491,37 @@ Test(peers, another_node_at_the_address_is_not_taken_for_the_one_that_was_dialed
     close(listener);
 }
 
+/* Closes the connections that wait at the listener, and returns their number. */
+static unsigned peers_hang_up_all(int listener)
+{
+    unsigned count = 0;
+    for (int fd; (fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC)) >= 0; count++)
+        close(fd);
+    return count;
+}
+
+/* Node 1 reaches node 0, but its own address leads to a proxy that hangs up. */
+Test(peers, frames_do_not_repeat_a_failed_handshake)
+{
+    nodes_init(3, NULL);
+    const int listener = peers_stuck_listener(--nodes.count);
+    nodes.list[1].proxy_port = nodes.list[2].port;
+    node_open(0, "c");
+    node_open(1, "c");
+    NODES_WAIT(node_is_up(1, 0));
+    const uint64_t begin_ms = clock_boot_ms();
+    unsigned dials = 0;
+    for (uint64_t i = 1; i <= 200; i++) {
+        node_send(1, 0, i);
+        NODES_WAIT(node_heard(0, i) == 1);
+        dials += peers_hang_up_all(listener);
+    }
+    /* After seven doublings, each delay is at least half a second. */
+    cr_assert_leq(dials, 10 + (clock_boot_ms() - begin_ms) / 500);
+    NODES_WAIT(peers_hang_up_all(listener) > 0);
+    close(listener);
+}
+
 /* ---- the log ---- */
 
 static unsigned logged_ups, logged_downs; /* about node1 */
