@@ -11,6 +11,7 @@ from harness.tenants import Tenant
 from insic_tool import Tool
 
 FAILED = pytest.StashKey()
+CLUSTERS = pytest.StashKey()
 MODULE_FIXTURES = {"copy_sides", "shared_chromium", "turns", "arena", "machine", "archive"}
 # These tests keep their nodes on a disk, even if INSI_TEST_TMP is a tmpfs. Their subject is syncs,
 # the page cache or damaged files; or memory, which files on a tmpfs would use up.
@@ -76,6 +77,16 @@ def pytest_runtest_setup(item):
     seeds.begin(f"{item.path.name}::{item.name}")
 
 
+@pytest.hookimpl(trylast=True)  # after the test, if it has passed
+def pytest_runtest_call(item):
+    if not item.get_closest_marker("repair"):
+        return
+    for cluster in item.stash[CLUSTERS]:
+        running = [node for node in cluster.nodes if node.is_running()]
+        if ready := [node for node in running if cluster.ask(node, "/readyz", 2)]:
+            cluster.check_repaired(ready)
+
+
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item, call):
     report = (yield).get_result()
@@ -116,7 +127,7 @@ def pytest_terminal_summary(terminalreporter):
 def make_cluster(request):
     """Makes clusters that end with the test: make_cluster(count, **options of cluster.yaml). They
     are not started."""
-    made = []
+    made = request.node.stash[CLUSTERS] = []
 
     def make(count=1, **options):
         made.append(Cluster(count, **options))

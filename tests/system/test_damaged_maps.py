@@ -11,6 +11,8 @@ from harness.damage import REBUILD, REPAIRED
 from harness.disk import Disk, Unavailable
 from harness.wait import until
 
+pytestmark = pytest.mark.repair
+
 PAGE = os.sysconf("SC_PAGESIZE")
 FLAGS_AT, FIRST_NODE_AT, LEAF = 10, 16, 2  # in a page of LMDB
 

@@ -20,6 +20,8 @@ from harness.restoring import back_up
 from harness.snapshots import SMALL
 from harness.wait import until
 
+pytestmark = pytest.mark.repair
+
 RIGHT, WRONG = b"balance=100", b"balance=900"
 FREE_ROOT_AT, LAST_PAGE_AT = 80, 136  # in a meta page of LMDB
 FIRST_NODE_AT, FREE_LIST_AT = 16, 16  # in a leaf page; in a node of the free list

@@ -71,6 +71,7 @@ def agrees(day: Day) -> None:
         node.wait_ready(60)
         day.cluster.wait_voters(node=node, timeout=60)
     day.cluster.wait_equal()
+    day.cluster.check_repaired()
 
 
 def heals(day: Day) -> None:
@@ -92,6 +93,7 @@ def waits(day: Day) -> None:
         stop(node)
         node.start(wait=False, options=["--found-anew"]).wait_ready(60)
         day.check_writes(node)
+        day.cluster.check_repaired([node])
 
 
 def halts(day: Day) -> None:
@@ -107,6 +109,7 @@ def halts(day: Day) -> None:
     Path(good.data, "log/halted").unlink()
     good.start(wait=False, options=["--found-anew", "--replace-cluster"]).wait_ready(60)
     day.check_writes(good)
+    day.cluster.check_repaired([good])
 
 
 # ---- faults: each gets a running cluster, and leaves its nodes running or not

@@ -276,6 +276,7 @@ def test_a_frozen_member_that_was_moved_reports_a_conflict(three: Cluster) -> No
 
 
 @long
+@pytest.mark.repair
 def test_a_member_that_is_reverted_past_a_restart_rejoins(three: Cluster, tmp_path: Path) -> None:
     """The leader has restarted, so only the record shows what the member had acknowledged."""
     three.allow("event=(node_is_copy|log_damaged|rebuild_ordered)")
@@ -299,6 +300,7 @@ def test_a_member_that_is_reverted_past_a_restart_rejoins(three: Cluster, tmp_pa
 
 @long
 @pytest.mark.timeout(300)
+@pytest.mark.repair
 def test_an_image_of_a_running_member_becomes_outdated(three: Cluster, tmp_path: Path) -> None:
     """No start lies between the image and the write, so only its age raises min_log_end."""
     three.allow("event=(node_is_copy|log_damaged|rebuild_ordered)")
@@ -329,6 +331,7 @@ def test_an_image_of_a_running_member_becomes_outdated(three: Cluster, tmp_path:
     assert has(node)
 
 
+@pytest.mark.repair
 def test_a_reverted_leader_elects_the_node_with_the_newest_log(three: Cluster, tmp_path: Path):
     """Its image is newer than its min_log_end. The witness is the last to stand for election."""
     three.allow("event=(log_damaged|rebuild_ordered)")
@@ -392,6 +395,7 @@ def revert_first(two: Cluster, tmp_path: Path) -> None:
     partner.start(wait=False)
 
 
+@pytest.mark.repair
 def test_only_the_operator_accepts_a_loss_and_that_lasts_until_the_node_has_caught_up(
     make_cluster: Callable[..., Cluster], tmp_path: Path
 ) -> None:
@@ -417,6 +421,7 @@ def test_only_the_operator_accepts_a_loss_and_that_lasts_until_the_node_has_caug
 
 
 @long
+@pytest.mark.repair
 def test_the_operator_accepts_an_outdated_disk_in_a_cluster_of_two(
     make_cluster: Callable[..., Cluster], tmp_path: Path
 ) -> None:

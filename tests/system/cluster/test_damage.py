@@ -15,6 +15,8 @@ from harness.restoring import back_up
 from harness.snapshots import write
 from harness.wait import until
 
+pytestmark = pytest.mark.repair
+
 BLOCK = 4096
 FAULTS = ("bit", "zeroed", "stale", "misplaced", "truncated")
 DATABASES = {

@@ -17,6 +17,8 @@ from harness.client import expect
 from harness.restoring import back_up, command, restore, run_insid
 from harness.wait import until
 
+pytestmark = pytest.mark.repair
+
 CHOICES = {
     "accept-loss",
     "keep-data",

@@ -23,6 +23,8 @@ from harness.restoring import back_up, run_insid
 from harness.settings import PATIENT
 from harness.wait import until
 
+pytestmark = pytest.mark.repair
+
 KEYS = [f"key{number}" for number in range(10)]
 long = pytest.mark.long
 
@@ -85,6 +87,7 @@ def check_rejoined(three: Cluster, node: Node) -> None:
         with closing(one.root()) as client:
             assert {expect(client.get(key), 200).data for key in KEYS} == {"paid"}
     three.wait_equal()
+    three.check_repaired()
     assert list(Path(node.data, "damaged/log").glob("*.log"))
 
 

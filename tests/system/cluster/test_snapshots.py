@@ -25,6 +25,8 @@ from harness.steered_jobs import SteeredJobs
 from harness.wait import until
 from harness.writers import Writers
 
+pytestmark = pytest.mark.repair
+
 LARGE = "x" * 20000  # 100 of them are a fifth of a segment of the log
 
 

@@ -15,6 +15,8 @@ from harness.node import Node
 from harness.restoring import back_up, restore, run_insid
 from harness.wait import until
 
+pytestmark = pytest.mark.repair
+
 UNREADABLE = "event=(log_refused|log_not_readable|snapshot_not_readable|snapshot_load_failed)"
 long = pytest.mark.long
 

@@ -200,6 +200,26 @@ class Cluster:
             hashes = {other[name]["state_hash"] for other in workers}
             assert len(hashes) == 1, f"the nodes differ: {workers}"
 
+    def check_repaired(self, nodes=None):
+        """These nodes (all) are at the same level, and each commits a transaction. Readiness and
+        equal state hashes prove neither."""
+        asked = nodes or self.nodes
+        calls = [{"call": "/set", "key": "repaired", "value": "yes"}]
+
+        def agree():
+            levels = {(self.ask(node, "/healthz") or {}).get("level") for node in asked}
+            return len(levels) == 1 and None not in levels
+
+        def commits(node):
+            with contextlib.closing(node.root()) as root:
+                answer = root.post("/transaction", {"do": calls})
+            assert answer.json.get("error_type") != "UPGRADE_PENDING", f"{node.id}: {answer}"
+            return answer.status == 200
+
+        until(agree, f"{[node.id for node in asked]} are at the same level", pause=0.05)
+        for node in asked:
+            until(lambda node=node: commits(node), f"{node.id} commits a transaction", pause=0.05)
+
     # ---- the end
 
     def log_problems(self, since=None):

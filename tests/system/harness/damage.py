@@ -3,6 +3,7 @@
 import hashlib
 import os
 import re
+import shutil
 import struct
 import subprocess
 from contextlib import closing
@@ -24,6 +25,16 @@ def snapshots(node: Node) -> list[Path]:
     """Oldest first."""
     found = [path for path in Path(node.data, "snapshots").iterdir() if path.name.isdigit()]
     return sorted(found, key=lambda path: int(path.name))
+
+
+def remove_snapshots(node: Node) -> None:
+    for path in snapshots(node):
+        shutil.rmtree(path)
+
+
+def newest_level(node: Node) -> int:
+    """The level in the manifest of its newest snapshot."""
+    return struct.unpack_from("<I", (snapshots(node)[-1] / "manifest").read_bytes(), 8)[0] - 1
 
 
 def read(path: Path) -> bytes:

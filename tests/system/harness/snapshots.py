@@ -1,8 +1,11 @@
 """Writes until the logs are cut, so that a follower needs a snapshot."""
 
 import itertools
+import shutil
+from contextlib import closing
 
 from .client import expect
+from .restoring import back_up
 from .wait import until
 
 SMALL = {"raft": {"snapshotLogSize": "16KiB"}}
@@ -36,3 +39,23 @@ def outrun(cluster, token, follower, value=VALUE):
 
     until(step, "the logs of the others are cut", 90)
     return cluster.wait_leader(others, other_than=follower)
+
+
+def cut_logs(nodes):
+    """Gives each node two new snapshots with few writes. It then sends no earlier entry."""
+    for _ in range(2):
+        with closing(nodes[0].root()) as root:
+            expect(root.set("cut", ""), 200)
+        for node in nodes:
+            back_up(node)
+
+
+def join_from_snapshot(cluster):
+    """Empties a follower, and returns it when it votes again. Its log begins after a snapshot."""
+    node = cluster.followers(cluster.wait_leader())[0]
+    assert node.stop() == 0
+    shutil.rmtree(node.data)
+    cut_logs(cluster.followers(node))
+    node.start().log.wait_for("snapshot_installed")
+    cluster.wait_voters(node=node)
+    return node

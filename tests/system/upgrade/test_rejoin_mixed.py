@@ -53,3 +53,4 @@ def test_a_node_that_goes_back_and_returns_finds_no_loss(
     upgrade.install(node)
     assert "a lost end" in node.log.wait_for("rejoin_begun").text
     contents.check(node)
+    cluster.check_repaired()
