@@ -103,12 +103,19 @@ static void *lease_run_renewals(void *arg)
 
 int lease_start_renewals(struct lease *lease)
 {
+    if (lease->is_renewing)
+        return 0;
     CHECK(sem_init(&lease->stop, 0, 0) == 0);
-    return pthread_create(&lease->thread, NULL, lease_run_renewals, lease);
+    int reason = pthread_create(&lease->thread, NULL, lease_run_renewals, lease);
+    lease->is_renewing = reason == 0;
+    return reason;
 }
 
 void lease_stop_renewals(struct lease *lease)
 {
+    if (!lease->is_renewing)
+        return;
+    lease->is_renewing = false;
     CHECK(sem_post(&lease->stop) == 0);
     CHECK(pthread_join(lease->thread, NULL) == 0);
     CHECK(sem_destroy(&lease->stop) == 0);

@@ -29,6 +29,7 @@ struct lease { /* zeroed before first use */
 
     /* private to lease.c */
     json_t *renewal;
+    bool is_renewing;
     pthread_t thread;
     sem_t stop;
 };
@@ -46,7 +47,7 @@ bool lease_is_fresh(struct lease *lease);
 uint64_t lease_keep(struct lease *lease);
 
 /* Between these two calls the thread renews the lease, and only it may use the client. Call
- * child_split first. Starting returns 0, or the error of pthread_create. */
+ * child_split first. Starting returns 0, or the error of pthread_create. Both are idempotent. */
 int lease_start_renewals(struct lease *lease);
 void lease_stop_renewals(struct lease *lease);
 

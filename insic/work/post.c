@@ -263,15 +263,10 @@ static void post_send(struct post *post, struct route_reply *reply)
 static int post_deliver(void *arg)
 {
     struct post *post = arg;
-    struct work *work = post->work;
     struct route_reply reply = {.kind = REPLY_UNSENT};
-    if (work_check_thread(lease_start_renewals(&work->lease)) != 0) {
-        (void)work_give_back(work, 0);
-        return E_IO;
-    }
     if (post_may_send(post))
         post_send(post, &reply);
-    lease_stop_renewals(&work->lease);
+    lease_stop_renewals(&post->work->lease);
     const int error = post_settle(post, &reply);
     http_answer_fini(&reply.answer);
     return error;

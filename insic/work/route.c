@@ -137,7 +137,7 @@ void route_close(struct work_route *route)
 /* ---- a request ---- */
 
 struct route_wait { /* for one response; the times are boot time */
-    const struct work *work;
+    struct work *work;
     bool is_probe;
     struct route_reply *reply;
     uint64_t sent_ms;
@@ -149,13 +149,15 @@ struct route_wait { /* for one response; the times are boot time */
 static bool route_must_leave(void *arg, uint64_t silent_ms, int *out_wait_ms)
 {
     struct route_wait *wait = arg;
-    const struct work *work = wait->work;
+    struct work *work = wait->work;
     const uint64_t now_ms = clock_boot_ms(), waited_ms = now_ms - wait->sent_ms;
     const uint64_t timeout_ms = work->client->options->timeout_ms;
     (void)silent_ms;
     *out_wait_ms = ROUTE_POLL_MS;
     if (waited_ms < ROUTE_POLL_MS)
         return false;
+    if (work->job && lease_start_renewals(&work->lease) != 0)
+        (void)lease_keep(&work->lease); /* there are too many threads */
     child_pause(0); /* takes a signal */
     if (wait->body_ms == 0 && wait->reply->answer.body.len > 0)
         wait->body_ms = now_ms;

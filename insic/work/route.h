@@ -1,4 +1,8 @@
-/* route.h - the route of --post: its URL, secret and headers, and one request to it. */
+/* route.h - the route of --post: its URL, secret and headers, and one request to it.
+ *
+ * A quick job needs no thread for its lease. So only a request that takes long starts the renewals,
+ * and the caller stops them before it settles the job.
+ */
 #ifndef INSI_INSIC_WORK_ROUTE_H
 #define INSI_INSIC_WORK_ROUTE_H
 
