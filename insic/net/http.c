@@ -249,6 +249,15 @@ static struct curl_slist *http_headers(const struct http_request *request,
     return headers;
 }
 
+/* A bad chunk and too many headers have the code of a broken connection, so the text decides. A
+ * header without an end exceeds a buffer of libcurl. */
+static bool http_is_malformed(CURLcode code, const char *text)
+{
+    return code == CURLE_WEIRD_SERVER_REPLY || code == CURLE_UNSUPPORTED_PROTOCOL ||
+           code == CURLE_OUT_OF_MEMORY ||
+           (code == CURLE_RECV_ERROR && (strstr(text, "chunk") || strstr(text, "headers")));
+}
+
 /* Prefers the message of this connection to the general one. */
 static void http_explain(struct insic_http *http, CURLcode code, struct http_answer *answer)
 {
@@ -258,7 +267,7 @@ static void http_explain(struct insic_http *http, CURLcode code, struct http_ans
     answer->sent |= sent > 0;
     answer->is_down = code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_CONNECT;
     answer->is_untrusted = code == CURLE_PEER_FAILED_VERIFICATION;
-    answer->is_malformed = code == CURLE_WEIRD_SERVER_REPLY || code == CURLE_UNSUPPORTED_PROTOCOL;
+    answer->is_malformed = http_is_malformed(code, text);
     if (code == CURLE_WRITE_ERROR)
         snprintf(answer->problem, sizeof(answer->problem), "the response is larger than %zu MiB",
                  http->options.answer_bytes_max >> 20);

@@ -9,6 +9,7 @@
 #include "insic/text/json_text.h"
 
 #define REPLY_RETRY_MAX_MS 300000
+#define REPLY_PARSED_BYTES (1u << 20) /* jansson may need 70 times as much memory */
 #define REPLY_PIECE_BYTES 8
 
 static const struct reply_outcome {
@@ -48,16 +49,41 @@ static struct slice reply_string(const json_t *string)
 
 /* ---- outcomes ---- */
 
-/* These functions return NULL, or what is wrong with the body. */
+/* Parses the body with an empty list in place of "do"; NULL if that is invalid or too large. The
+ * calls stay text, so that their numbers keep all digits. The node checks them. */
+static json_t *reply_parse(struct slice body, struct slice *out_calls)
+{
+    const struct slice mark = slice_text("\xef\xbb\xbf"); /* PHP sends that of its source file */
+    struct slice list;
+    struct buf rest;
+    if (slice_begins_with(body, mark))
+        slice_cut(&body, mark.len);
+    buf_init(&rest, REPLY_PARSED_BYTES);
+    if (body.len > 0 && json_text_member(body, "do", &list) && json_text_is_array(list) &&
+        list.len > 1) {
+        const char *begin = (const char *)list.data + 1, *end = begin + list.len - 2;
+        while (begin < end && *begin && strchr(" \t\r\n", *begin))
+            begin++;
+        const struct slice before = slice_cut(&body, (size_t)(begin - (const char *)body.data));
+        (void)buf_append(&rest, before.data, before.len);
+        *out_calls = slice_cut(&body, (size_t)(end - begin));
+    }
+    (void)buf_append(&rest, body.data, body.len);
+    json_t *json = rest.error != 0 ? NULL
+                                   : json_loadb((const char *)rest.data, rest.len,
+                                                JSON_ALLOW_NUL | JSON_REJECT_DUPLICATES, NULL);
+    buf_fini(&rest);
+    return json;
+}
 
-static const char *reply_read_field(struct route_reply *reply, struct slice body, const char *name,
+/* The next functions return NULL, or what is wrong with the body. */
+
+static const char *reply_read_field(struct route_reply *reply, const char *name,
                                     const json_t *value)
 {
     const struct reply_outcome *outcome = &reply_outcomes[reply->kind];
     if (outcome->takes_do && strcmp(name, "do") == 0) {
-        /* The calls stay text, so that their numbers keep all digits. */
-        if (!json_is_array(value) ||
-            (json_array_size(value) > 0 && !json_text_member(body, name, &reply->calls)))
+        if (!json_is_array(value) || json_array_size(value) > 0) /* see reply_parse */
             return ", but \"do\" is not a list of calls";
     } else if (outcome->takes_delay && strcmp(name, "delay") == 0) {
         const double ms = json_number_value(value) * 1000;
@@ -90,18 +116,11 @@ static const char *reply_read_outcome(struct route_reply *reply, const json_t *j
 
 static const char *reply_read_body(struct route_reply *reply, bool is_probe)
 {
-    const struct slice mark = slice_text("\xef\xbb\xbf"); /* PHP sends that of its source file */
-    struct slice body = buf_slice(&reply->answer.body);
-    if (slice_begins_with(body, mark))
-        slice_cut(&body, mark.len);
-    json_t *json =
-        json_loadb(body.data, body.len,
-                   JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL | JSON_REJECT_DUPLICATES, NULL);
+    json_t *json = reply_parse(buf_slice(&reply->answer.body), &reply->calls);
     const char *fault = reply_read_outcome(reply, json, is_probe);
     for (void *at = json_object_iter(json); at && !fault; at = json_object_iter_next(json, at))
         if (!json_is_null(json_object_iter_value(at)))
-            fault =
-                reply_read_field(reply, body, json_object_iter_key(at), json_object_iter_value(at));
+            fault = reply_read_field(reply, json_object_iter_key(at), json_object_iter_value(at));
     json_decref(json);
     if (!fault && !reply->problem[0])
         snprintf(reply->problem, sizeof(reply->problem), "the route answered \"%s\"",

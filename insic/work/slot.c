@@ -13,7 +13,6 @@
 #include "base/token.h"
 #include "insic/command.h"
 #include "insic/net/job_headers.h"
-#include "insic/text/json_text.h"
 #include "insic/text/print.h"
 #include "insic/text/value.h"
 
@@ -283,7 +282,7 @@ static void work_pause_settling(struct work *work, uint64_t failures, bool keeps
 struct work_settlement { /* an ack or a nack */
     struct call call;    /* its body is borrowed */
     bool is_ack;
-    unsigned calls;         /* of the user, which follow the ack in its transaction */
+    bool has_calls;         /* of the user, which follow the ack in its transaction */
     uint64_t full_until_ms; /* boot time until which they wait for space; 0: they have not waited */
     json_int_t refused;     /* the place in the transaction that the last refusal has named */
 };
@@ -294,7 +293,7 @@ static bool work_is_aborted(const struct work *work, struct work_settlement *set
 {
     static const char *const not_about_calls[] = {
         "NO_LEADER", "OUTCOME_UNKNOWN", "RATE_LIMITED", "INTERNAL", "AUTHENTICATION_FAILED", NULL};
-    if (settlement->calls == 0 || !json_object_get(refusal, "error_type"))
+    if (!settlement->has_calls || !json_object_get(refusal, "error_type"))
         return false;
     for (const char *const *type = not_about_calls; *type; type++)
         if (client_refusal_is(refusal, *type))
@@ -346,9 +345,9 @@ static int work_settle(struct work *work, struct work_settlement *settlement)
         if (!continues || is_blocked || clock_boot_ms() >= until_ms)
             break;
         work_pause_settling(work, failures,
-                            settlement->calls > 0 || (settlement->is_ack && error == E_BUSY));
+                            settlement->has_calls || (settlement->is_ack && error == E_BUSY));
     }
-    if (error == E_ABORTED || (is_blocked && settlement->calls > 0))
+    if (error == E_ABORTED || (is_blocked && settlement->has_calls))
         return E_ABORTED;
     if (is_blocked)
         print_error("Error", "a proxy refuses %s; the job runs again when its lease ends",
@@ -374,30 +373,27 @@ static void work_append_call(struct buf *body, const char *before, json_t *call)
     json_decref(call);
 }
 
-/* The ack comes first, so that a lost lease is never blamed on a call. Returns how many calls the
- * array has. */
-static unsigned work_encode_commit(const struct work *work, struct slice calls, const char *marker,
-                                   struct buf *body)
+/* The ack comes first, so that a lost lease is never blamed on a call. */
+static void work_encode_commit(const struct work *work, struct slice calls, const char *marker,
+                               struct buf *body)
 {
-    unsigned count = 0;
     work_append_call(body, "{\"do\":[",
                      work_name_lease(work, json_pack("{s:s}", "call", "/queue/ack")));
-    for (struct slice call = {0}; calls.len > 0 && json_text_next(calls, &call); count++)
-        CHECK(buf_append_byte(body, ',') == 0 && json_text_compact(body, call) == 0);
+    if (calls.len > 0)
+        CHECK(buf_append_byte(body, ',') == 0 && buf_append(body, calls.data, calls.len) == 0);
     if (marker)
         work_append_call(body, ",", json_pack("{s:s, s:s}", "call", "/delete", "key", marker));
     CHECK(buf_append_text(body, "]}") == 0);
-    return count;
 }
 
 int work_commit(struct work *work, struct slice calls, char *problem, size_t problem_bytes)
 {
     const char *marker = job_headers_marker(work->job, work->queue);
-    struct work_settlement settlement = {.is_ack = true};
+    struct work_settlement settlement = {.is_ack = true, .has_calls = calls.len > 0};
     struct buf text;
     buf_init(&text, CLIENT_BODY_BYTES_MAX);
     if (marker || calls.len > 0) {
-        settlement.calls = work_encode_commit(work, calls, marker, &text);
+        work_encode_commit(work, calls, marker, &text);
         settlement.call = (struct call){.path = "/transaction", .text = &text, .is_strict = true};
     } else {
         settlement.call =
@@ -408,8 +404,8 @@ int work_commit(struct work *work, struct slice calls, char *problem, size_t pro
     buf_fini(&text);
     if (error == E_CONFLICT)
         print_error("Warning", "the job is done, but its lease was lost before%s",
-                    settlement.calls > 0 ? "; \"do\" commits only with the lease" : "");
-    else if (error == E_ABORTED && settlement.refused > 0 && settlement.refused <= settlement.calls)
+                    settlement.has_calls ? "; \"do\" commits only with the lease" : "");
+    else if (error == E_ABORTED && settlement.refused > 0)
         snprintf(problem, problem_bytes, "do[%" JSON_INTEGER_FORMAT "] was refused: %s",
                  settlement.refused - 1, work->client->problem);
     else if (error == E_ABORTED)

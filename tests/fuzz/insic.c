@@ -34,18 +34,31 @@ static void give_markers(void (*add)(struct slice seed))
     add(slice_text("jobs/parts/0123456789abcdef0123456789abcdef/042"));
 }
 
-/* The calls of a reply are pasted into a transaction, so each must be one whole JSON value. */
+/* The calls of a reply are pasted into a transaction. If that is valid JSON, so was the reply. */
+static void check_calls(struct slice body, struct slice calls)
+{
+    const char *object = memchr(body.data, '{', body.len); /* after any byte order mark */
+    json_error_t problem;
+    struct buf text;
+    CHECK(object);
+    slice_cut(&body, (size_t)(object - (const char *)body.data));
+    buf_init(&text, SIZE_MAX);
+    CHECK(buf_append_text(&text, "{\"do\":[") == 0 &&
+          buf_append(&text, calls.data, calls.len) == 0 && buf_append_text(&text, "]}") == 0);
+    CHECK(json_text_check(buf_slice(&text), &problem) == json_text_check(body, &problem));
+    buf_fini(&text);
+}
+
 static void try_reply(struct slice input)
 {
     struct route_reply reply = {.answer.status = 200};
-    json_error_t problem;
     buf_init(&reply.answer.body, SIZE_MAX);
     CHECK(buf_append(&reply.answer.body, input.data, input.len) == 0);
     reply_read(&reply, false);
     CHECK(reply.kind != REPLY_READY && (reply_has_outcome(&reply) || reply.kind == REPLY_INVALID));
     CHECK(reply.delay_ms <= LIMIT_QUEUE_DELAY_MS && reply.problem[0]);
-    for (struct slice call = {0}; reply.calls.len > 0 && json_text_next(reply.calls, &call);)
-        CHECK(reply.kind == REPLY_DONE && json_text_check(call, &problem));
+    if (reply.kind == REPLY_DONE)
+        check_calls(input, reply.calls);
     reply_hide_secret(reply.problem, "0123456789abcdef");
     CHECK(!strstr(reply.problem, "456789ab"));
     http_answer_fini(&reply.answer);

@@ -101,6 +101,9 @@ def test_no_other_response_acks_or_writes(work, api, route):
         "from 0 to 30 days": answer(outcome="postpone", delay=1e30),
         '"error" is not a string': answer(outcome="retry", error=[]),
         "not valid HTTP": Answer(200, DONE.body, {"Content-Length": "many"}),
+        "is not valid HTTP": Answer(200, b"zz\r\n", {"Transfer-Encoding": "chunked"}),
+        '"more": [{}, {}': answer(outcome="done", more=[{}] * 300_000),
+        "invalid syntax": Answer(200, b'{"outcome":"done","do":[,]}'),
         "larger than 16 MiB": Answer(pieces=itertools.repeat(b" " * 65536)),
         "do[1] was refused": done(WRITE, {"call": "/check", "key": "none", "exists": True}),
         "QUEUE_NOT_FOUND": done(WRITE, {"call": "/queue/push", "key": "none", "value": ""}),
@@ -187,11 +190,12 @@ def test_no_error_shows_the_secret(work, api, route):
 
 
 def test_calls_commit_as_they_were_written(work, api, route):
-    data = "[1.10,123456789012345678901234567890]"
+    data = "[1.10,1e400,123456789012345678901234567890]"
     body = (
         f'\ufeff{{"do": [ {{"call":"\\/events","topic":"t","data":{data}}} ],\n"outcome":"done"}}'
     )
     route.script["v"] = [Answer(201, body.encode())]
+    route.usual = Answer(200, b'{"outcome":"done","do":[ ]}')
     fill(api, "v", topics=["t"])
     assert finish(work("--burst")).error == ""
     assert data in route.jobs[1]["value"]  # the job of a consumer group
