@@ -1,0 +1,6 @@
+# frozen_string_literal: true
+
+Rails.application.routes.draw do
+  resources :orders, only: :create
+  post "/insi/jobs", to: Insi::Route
+end
