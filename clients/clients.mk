@@ -231,6 +231,22 @@ test-import: all $(IMPORT_VENV)/installed $(CLIENTS)/apps/postgresql/bin/postgre
 	$(Q)PATH=$(CLIENTS)/apps/postgresql/bin:"$$PATH" $(SUITE) pytest $@ \
 	    tests/clients/import_example $(PYTEST_ARGS)
 
+# ---- PHP, Ruby and other languages --------------------------------------------------------------
+.PHONY: test-other-languages
+OTHER_TESTS := tests/clients/other_languages
+DEPS_OTHER  := ruby-railties ruby-activejob puma rubocop php-laravel-framework php-cli php-curl \
+	php-fpm php-sqlite3 php-codesniffer libgoogle-gson-java shellcheck systemd \
+	$(if $(shell command -v javac),,default-jdk-headless)
+
+## make test-other-languages  examples/rails and examples/laravel, their linters, and their guide
+test-other-languages: all $(BUILD)/nginx
+	$(call install_missing,$(DEPS_TEST) $(DEPS_OTHER),$(NEEDS_TEST) puma rubocop php phpcs javac)
+	$(Q)$(SUITE) command rubocop rubocop --cache false --config examples/rails/.rubocop.yml \
+	    examples/rails $(OTHER_TESTS)
+	$(Q)$(SUITE) command phpcs phpcs --standard=PSR12 --ignore=bootstrap/cache,laravel/storage \
+	    examples/laravel $(OTHER_TESTS)
+	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) $(OTHER_TESTS) $(PYTEST_ARGS)
+
 # ---- TypeScript -------------------------------------------------------------------------------
 
 JS_TOOLS    := clients/js/node_modules/.bin

@@ -67,6 +67,10 @@ install_packages() {
             ! command -v systemctl >/dev/null || systemctl --quiet disable "$package"
             ;;
         etcd-server) ! command -v systemctl >/dev/null || systemctl --quiet disable etcd ;;
+        php-fpm)
+            unit=$(php -r 'printf("php%d.%d-fpm", PHP_MAJOR_VERSION, PHP_MINOR_VERSION);')
+            ! command -v systemctl >/dev/null || systemctl --quiet disable "$unit"
+            ;;
         esac
     done
 }

@@ -64,7 +64,7 @@ LONG_PARTS = unit-long system-long nemesis 'test-upgrade MINUTES=5' system-san l
 	soak-files test-debian13 conformance test-faults 'test-openapi SEED=$(SEED)' \
 	test-newest-node test-generated test-arm64 test-celery-long test-js-long test-apps \
 	test-import test-dist test-oldest-openssl test-offsite test-containers test-site \
-	'&lint' '&sim-long' '&fuzz-long' soak-programs
+	test-other-languages '&lint' '&sim-long' '&fuzz-long' soak-programs
 test-long: deps-more
 	+$(Q)$(submake) test-programs
 	$(call suites,$(LONG_PARTS))

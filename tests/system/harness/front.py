@@ -60,6 +60,18 @@ def _running(proxy, *command, **options):
             process.kill()
 
 
+def nginx_command(folder, text):
+    """Writes what Debian's nginx.conf has around a site's file, and returns the command for it."""
+    kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+    paths = "".join(f"{kind}_temp_path {folder}/{kind};\n" for kind in kinds)
+    user = "user root;" if os.geteuid() == 0 else ""
+    (folder / "nginx.conf").write_text(
+        f"daemon off; master_process off; {user} pid {folder}/pid; events {{}}\n"
+        f"http {{ access_log off;\n{paths}{text}}}\n"
+    )
+    return [NGINX, "-e", "stderr", "-c", f"{folder}/nginx.conf"]
+
+
 @contextmanager
 def nginx(cluster, folder, edits=None):
     proxy, tls = _new_proxy(cluster), Authority(folder / "ca").sign()
@@ -69,15 +81,7 @@ def nginx(cluster, folder, edits=None):
     places = {"listen 443": f"listen 127.0.0.1:{proxy.http_port}", "/var/log/nginx": str(folder)}
     places |= {"/etc/nginx/app.crt": tls["cert"], "/etc/nginx/app.key": tls["key"]}
     text = _fill_in(text, cluster, places | (edits or {}))
-    # Debian's nginx.conf has the rest around the page's file.
-    kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
-    paths = "".join(f"{kind}_temp_path {folder}/{kind};\n" for kind in kinds)
-    user = "user root;" if os.geteuid() == 0 else ""
-    (folder / "nginx.conf").write_text(
-        f"daemon off; master_process off; {user} pid {folder}/pid; events {{}}\n"
-        f"http {{ access_log off;\n{paths}{text}}}\n"
-    )
-    with _running(proxy, NGINX, "-e", "stderr", "-c", folder / "nginx.conf"):
+    with _running(proxy, *nginx_command(folder, text)):
         yield proxy
 
 
