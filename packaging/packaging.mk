@@ -17,7 +17,8 @@ TEXT_FILES := $(addprefix $(IN)/,$(SERVICES:%=lib/systemd/system/%) share/man/ma
 ##                    (DESTDIR= PREFIX=/usr/local)
 # Hidden files, and what running the examples leaves behind.
 NOT_INSTALLED := -name '.*' -o -name node_modules -o -name __pycache__ -o -name 'celerybeat-*' \
-	-o -name 'import.sqlite*'
+	-o -name 'import.sqlite*' -o -path '*/laravel/bootstrap/cache' -o -path '*/laravel/storage' \
+	-o -path '*/rails/tmp'
 install: all
 	install -d $(IN)/bin $(IN)/libexec/insi $(IN)/lib/systemd/system $(IN)/share/man/man1 \
 	    $(IN)/share/man/man8 $(IN)/$(BASH_COMPLETION) $(IN)/$(ZSH_COMPLETION) \

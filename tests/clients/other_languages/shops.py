@@ -114,6 +114,7 @@ class Laravel(Shop):
         super().__init__(cluster, folder)
         shutil.copytree(EXAMPLES / "laravel", folder, dirs_exist_ok=True)
         shutil.copy(HERE / "Scripted.php", folder / "app/Jobs")
+        (folder / "bootstrap/cache").mkdir(exist_ok=True)
         self.public_port, self.fpm_port = cluster.ports.take(), cluster.ports.take()
         self.nginx = None
 
