@@ -65,6 +65,14 @@ size_t batch_record(uint8_t out[BATCH_RECORD_BYTES], const struct batch_view *ba
     return BATCH_HEAD_BYTES + batch->then_len;
 }
 
+void batch_hide_name(struct batch_view *batch)
+{
+    batch->name[0] = '\0';
+    bytes_put_key_u64(batch->name + 1, batch->id);
+    batch->name_len = 1 + sizeof(batch->id);
+    batch->prefix_len = 0;
+}
+
 int batch_get(const struct map *map, MDB_txn *txn, const struct scope *scope, struct slice name,
               struct batch_view *out)
 {
@@ -110,6 +118,8 @@ int batch_find_name(const struct map *map, MDB_txn *txn, uint64_t id, struct sli
 
     *name = slice_of(NULL, 0);
     int error = id != 0 ? batch_find_key(map, txn, id, &scope, name) : 0;
+    if (batch_name_is_hidden(*name))
+        *name = slice_of(NULL, 0);
     return error == E_NOT_FOUND ? 0 : error;
 }
 
@@ -133,10 +143,12 @@ static int batch_walk_visit(struct slice name, const MDB_val *stored, void *arg)
 int batch_scan(const struct map *map, MDB_txn *txn, const struct scope *scope, struct slice prefix,
                struct slice after, batch_visit_fn *visit, void *arg)
 {
+    const struct slice above_hidden = slice_text("\x01");
+    const struct key_range range = {.prefix = prefix, .from = above_hidden, .after = after};
     struct batch_walk walk = {scope, visit, arg};
 
-    return key_scan(txn, map_database(map, MAP_BATCHES), scope, prefix, after, batch_walk_visit,
-                    &walk);
+    return key_scan_range(txn, map_database(map, MAP_BATCHES), scope, &range, batch_walk_visit,
+                          &walk);
 }
 
 /* ---- open parts ---- */
@@ -156,7 +168,7 @@ void batch_part_write(uint8_t *out, const struct batch_part *part)
     memcpy(out + BATCH_PART_HEAD_BYTES, part->queue.data, part->queue.len);
 }
 
-int batch_part_read(const MDB_val *key, const MDB_val *stored, struct batch_part *out)
+static int batch_part_read(const MDB_val *key, const MDB_val *stored, struct batch_part *out)
 {
     const uint8_t *place = key->mv_data, *record = stored->mv_data;
     const size_t name_len = stored->mv_size - BATCH_PART_HEAD_BYTES;
@@ -167,6 +179,19 @@ int batch_part_read(const MDB_val *key, const MDB_val *stored, struct batch_part
                                bytes_get_u64(record), bytes_get_u64(record + 8)};
     out->queue = slice_of(record + BATCH_PART_HEAD_BYTES, name_len);
     return 0;
+}
+
+int batch_next_part(const struct map *map, MDB_txn *txn, uint64_t id, struct job_id after,
+                    struct batch_part *out)
+{
+    uint8_t bytes[BATCH_PART_KEY_BYTES + 1] = {0};
+    MDB_val key = batch_part_key(bytes, id, &after), stored;
+
+    key.mv_size = sizeof(bytes); /* with a NUL, it is the least key above that of `after` */
+    int error = key_seek(txn, map_database(map, MAP_PARTS), MDB_SET_RANGE, &key, &stored);
+    if (error == 0)
+        error = batch_part_read(&key, &stored, out);
+    return error == 0 && bytes_get_key_u64(key.mv_data) != id ? E_NOT_FOUND : error;
 }
 
 /* ---- failures ---- */

@@ -8,6 +8,9 @@
  *                                            an open part, by the numbers of its job (job_id.h)
  *   failures     id(8) number(8)          -> departure(1) bytes(4) error_len(4) job error value
  *
+ * A batch that is deleted during its cancel is *hidden* until its last part is removed. Its name is
+ * then a NUL and its id(8), which no request can name.
+ *
  * A batch takes its id from those of queues, and shares their databases "owners", "wakes" and
  * "deleted". Readers borrow from the map, and return 0, E_IO or E_CORRUPT, and what else they name.
  */
@@ -51,6 +54,13 @@ static inline struct slice batch_then(const struct batch_view *batch)
     return slice_of(batch->then, batch->then_len);
 }
 
+static inline bool batch_name_is_hidden(struct slice name)
+{
+    return name.len > 0 && *(const uint8_t *)name.data == '\0';
+}
+
+void batch_hide_name(struct batch_view *batch);
+
 /* Whether all parts that the batch can have are within this prefix, which its name has. */
 static inline bool batch_is_within(const struct batch_view *batch, struct slice prefix)
 {
@@ -61,10 +71,10 @@ static inline bool batch_is_within(const struct batch_view *batch, struct slice 
 int batch_get(const struct map *map, MDB_txn *txn, const struct scope *scope, struct slice name,
               struct batch_view *out);
 int batch_get_by_id(const struct map *map, MDB_txn *txn, uint64_t id, struct batch_view *out);
-/* The name is empty if the id is 0, or its batch was deleted. */
+/* The name is empty if the id is 0, or its batch is deleted or hidden. */
 int batch_find_name(const struct map *map, MDB_txn *txn, uint64_t id, struct slice *name);
 
-/* Visits the batches of a scope as key_scan does, until visit returns false. */
+/* Visits the batches of a scope as key_scan does, until visit returns false. Omits hidden ones. */
 typedef bool batch_visit_fn(const struct batch_view *batch, void *arg);
 int batch_scan(const struct map *map, MDB_txn *txn, const struct scope *scope, struct slice prefix,
                struct slice after, batch_visit_fn *visit, void *arg);
@@ -82,7 +92,10 @@ struct batch_part {
 
 MDB_val batch_part_key(uint8_t bytes[BATCH_PART_KEY_BYTES], uint64_t id, const struct job_id *job);
 void batch_part_write(uint8_t *out, const struct batch_part *part); /* its head, and the name */
-int batch_part_read(const MDB_val *key, const MDB_val *stored, struct batch_part *out);
+/* Finds the open part after this job, which need not be one. A job of zeros precedes all parts.
+ * E_NOT_FOUND. */
+int batch_next_part(const struct map *map, MDB_txn *txn, uint64_t id, struct job_id after,
+                    struct batch_part *out);
 
 /* ---- failures ---- */
 

@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "base/bytes.h"
+#include "base/version.h"
 #include "procs/cacheq/batches.h"
 #include "procs/cacheq/departures.h"
 #include "procs/cacheq/jobs.h"
@@ -76,10 +76,13 @@ static int batches_advance(struct cacheq *cacheq, const struct apply_context *co
         batches_refuse(result, E_OUTSIDE_PREFIX, BATCH_REFUSAL_PARTS);
         return 0;
     }
-    if (batch->ended_ms != 0 || batch->state >= state)
-        return 0;
-    batch->state = state;
-    return batches_save(cacheq, context, batch);
+    if (batch->ended_ms == 0 && batch->state < state) {
+        batch->state = state;
+        error = batches_save(cacheq, context, batch);
+    }
+    if (state == BATCH_CANCELLED && context->level >= CANCELS_LEVEL)
+        worker_result_add(result, slice_of(&(uint8_t){batch->state == BATCH_CANCELLED}, 1));
+    return error;
 }
 
 static int batches_delete(struct cacheq *cacheq, const struct apply_context *context,
@@ -92,6 +95,8 @@ static int batches_delete(struct cacheq *cacheq, const struct apply_context *con
         result->error = result->error == E_NOT_FOUND ? 0 : result->error;
         return error;
     }
+    if (context->level >= CANCELS_LEVEL && batch->state == BATCH_CANCELLED && batch->open > 0)
+        return batches_hide(cacheq, context->txn, batch); /* the cancel still needs its records */
     const uint64_t id = batch->id;
     error = batches_mark_deleted(cacheq, context->txn, batch);
     return error != 0 ? error : sweep_begin(cacheq, context, &command->scope, id, QUEUES_NO_LINE);
@@ -111,17 +116,11 @@ const struct cacheq_command batches_commands[] = {
 static int batches_first_part(const struct cacheq *cacheq, MDB_txn *txn, uint64_t id,
                               uint8_t name[LIMIT_KEY_BYTES], struct batch_part *out)
 {
-    uint8_t bytes[BATCH_PART_KEY_BYTES];
-    MDB_val key = batch_part_key(bytes, id, &(struct job_id){0}), stored;
+    int error = batch_next_part(cacheq->map, txn, id, (struct job_id){0}, out);
 
-    int error = key_seek(txn, cacheq->parts, MDB_SET_RANGE, &key, &stored);
-    if (error == E_NOT_FOUND || (error == 0 && bytes_get_key_u64(key.mv_data) != id))
-        return E_CORRUPT;
-    if (error == 0)
-        error = batch_part_read(&key, &stored, out);
     if (error == 0)
         out->queue.data = memcpy(name, out->queue.data, out->queue.len);
-    return error;
+    return error == E_NOT_FOUND ? E_CORRUPT : error;
 }
 
 /* Removes the first open part. It leaves the handovers of its queue to that queue's own turn, so
@@ -196,6 +195,8 @@ int batches_wake(struct cacheq *cacheq, const struct apply_context *context, uin
         batch->state = BATCH_ABANDONED;
     if (batch->open == 0 && !ready_step_is_over(step)) {
         step->parts--;
+        if (batch_name_is_hidden(batch_name(batch)))
+            return batches_mark_deleted(cacheq, context->txn, batch);
         error = batches_end(cacheq, context, batch);
     }
     if (error == 0) /* the rest waits until the others have had their turn */

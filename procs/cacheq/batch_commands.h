@@ -1,5 +1,5 @@
 /* batch_commands.h - what a batch does when it is due: it is abandoned, removes a cancelled part,
- * or pushes its final job.
+ * or pushes its final job. A hidden batch is deleted instead of that push.
  *
  * Only QUEUE_WAKE does that. So a batch never ends within a transaction, and a part can add parts
  * after its own ack. */

@@ -124,22 +124,19 @@ int batches_save(struct cacheq *cacheq, const struct apply_context *context,
     return batches_plan(cacheq, context, batch);
 }
 
-int batches_create(struct cacheq *cacheq, const struct apply_context *context,
-                   struct batch_view *batch)
+/* Stores the two records that have the batch's name, and counts their bytes. */
+static int batches_insert(struct cacheq *cacheq, MDB_txn *txn, const struct batch_view *batch)
 {
     uint8_t id_bytes[sizeof(batch->id)], bytes[KEY_SCOPED_BYTES];
+    MDB_val id_key = batches_id_key(id_bytes, batch->id), key = batches_key(bytes, batch);
 
     cacheq->used_bytes += batches_cost(batch->name_len, batch->then_len).bytes;
-    int error = queues_new_id(cacheq, context, &batch->scope, &batch->id);
-    MDB_val key = batches_id_key(id_bytes, batch->id), stored = batches_key(bytes, batch);
-    if (error == 0)
-        error = map_put(context->txn, cacheq->batch_names, &key, &stored, 0);
-    if (error == 0)
-        error = batches_plan(cacheq, context, batch);
-    return error != 0 ? error : batches_put(cacheq, context->txn, batch);
+    int error = map_put(txn, cacheq->batch_names, &id_key, &key, 0);
+    return error != 0 ? error : batches_put(cacheq, txn, batch);
 }
 
-int batches_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const struct batch_view *batch)
+/* Undoes batches_insert for the batch that was found. */
+static int batches_remove(struct cacheq *cacheq, MDB_txn *txn, const struct batch_view *batch)
 {
     uint8_t id_bytes[sizeof(batch->id)], bytes[KEY_SCOPED_BYTES];
     MDB_val id_key = batches_id_key(id_bytes, batch->id), key = batches_key(bytes, batch);
@@ -147,10 +144,33 @@ int batches_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const struct batch
     cacheq->batch.is_loaded = cacheq->batch.is_changed = false;
     int error = cacheq_give_back(cacheq, batches_cost(batch->name_len, batch->then_len).bytes);
     if (error == 0)
-        error = queues_abandon(cacheq, txn, batch->id, batch->wake_ms, QUEUES_NO_LINE);
-    if (error == 0)
         error = map_delete(txn, cacheq->batch_names, &id_key);
     return error != 0 ? error : map_delete(txn, cacheq->batches, &key);
+}
+
+int batches_create(struct cacheq *cacheq, const struct apply_context *context,
+                   struct batch_view *batch)
+{
+    int error = queues_new_id(cacheq, context, &batch->scope, &batch->id);
+
+    if (error == 0)
+        error = batches_plan(cacheq, context, batch);
+    return error != 0 ? error : batches_insert(cacheq, context->txn, batch);
+}
+
+int batches_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const struct batch_view *batch)
+{
+    int error = queues_abandon(cacheq, txn, batch->id, batch->wake_ms, QUEUES_NO_LINE);
+
+    return error != 0 ? error : batches_remove(cacheq, txn, batch);
+}
+
+int batches_hide(struct cacheq *cacheq, MDB_txn *txn, struct batch_view *batch)
+{
+    int error = batches_remove(cacheq, txn, batch);
+
+    batch_hide_name(batch);
+    return error != 0 ? error : batches_insert(cacheq, txn, batch);
 }
 
 /* ---- checks ---- */
@@ -298,7 +318,7 @@ int batches_close_part(struct cacheq *cacheq, const struct apply_context *contex
         admission_credit_write(cacheq, freed); /* so that a part can always be passed on */
         batch->succeeded++;
     } else {
-        if (batch->failed < LIMIT_BATCH_FAILURES)
+        if (batch->failed < LIMIT_BATCH_FAILURES && !batch_name_is_hidden(batch_name(batch)))
             error = batches_add_failure(cacheq, context->txn, batch, item, departure);
         batch->failed++;
     }

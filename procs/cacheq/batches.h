@@ -31,6 +31,8 @@ int batches_create(struct cacheq *cacheq, const struct apply_context *context,
                    struct batch_view *batch);
 /* Deletes the batch that was found. Its parts and failures are removed in steps, like items. */
 int batches_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const struct batch_view *batch);
+/* Frees the name of the batch that was found. It keeps its parts, and stays due. */
+int batches_hide(struct cacheq *cacheq, MDB_txn *txn, struct batch_view *batch);
 
 void batches_refuse(struct worker_result *result, int error, enum batch_refusal refusal);
 /* Reads the batch that the command names. If there is none, the result becomes `missing`. It

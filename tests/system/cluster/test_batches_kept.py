@@ -6,8 +6,9 @@ import pytest
 
 from harness import rescue, restoring
 from harness.archives import Archive
-from harness.batches import begin, failures, final_job, progress, push_parts, write
+from harness.batches import begin, call, failures, final_job, progress, push_parts, step, write
 from harness.client import expect
+from harness.wait import until
 
 DAY = 86400
 
@@ -38,6 +39,19 @@ def test_a_limit_and_a_cancel_continue_under_the_next_leader(three):
         assert progress(client, "b") == ("cancelled", True, 0, 15, 2985)
         assert len({failure["job"] for failure in failures(client, "b")}) == 2985
         assert client.queue_length("reports").json["pushed"] == 1
+    three.wait_equal()
+
+
+def test_the_cancel_of_a_deleted_batch_continues_under_the_next_leader(three):
+    token = three.create_key("import")
+    with closing(three.wait_leader().client(token)) as client:
+        expect(client.queue_new("q"), 200)
+        begin(client, "b")
+        push_parts(client, "q", "b", ["v"] * 10000)
+        expect(call(client, step("cancel", "b"), step("delete", "b")), 200)
+    with closing(kill_leader(three).client(token)) as client:
+        until(lambda: client.queue_length("q").json.get("length") == 0, "no part is left", 60)
+        assert client.queue_length("reports").json["pushed"] == 0
     three.wait_equal()
 
 

@@ -12,6 +12,8 @@
             cr_assert_fail("seed %u, index %u: %s", model.seed, (unsigned)last_index, #condition); \
     } while (0)
 
+enum { PLACES = 2 * PROMISES_NAMES }; /* those of `scope`, and then those of `other_scope` */
+
 const char *const promises_queues[] = {"a", "b", "c, whose name is too long for its dead letters"};
 const char *const promises_batches[] = {"a", "second", "third"};
 struct promises_tally promises_met;
@@ -41,8 +43,9 @@ struct model_job {
 
 static struct {
     unsigned seed, job_count;
-    struct model_queue queues[PROMISES_QUEUES];
-    struct model_batch batches[PROMISES_BATCHES];
+    struct model_queue queues[PLACES];
+    struct model_batch batches[PLACES];
+    struct model_batch orphans; /* has the open parts of cancelled batches that were deleted */
     struct model_job jobs[PROMISES_JOBS];
     struct model_pop {
         unsigned queue;
@@ -59,14 +62,35 @@ void promises_begin(unsigned seed)
 {
     memset(&model, 0, sizeof(model));
     model.seed = seed;
+    model.orphans.is_cancelled = true;
 }
 
-static unsigned place_of(const char *const *names, struct slice name)
+static unsigned place_of(const char *const *names, const struct scope *tenant, struct slice name)
 {
     unsigned place = 0;
     while (!slice_equal(name, slice_text(names[place])))
         place++;
-    return place;
+    return memcmp(tenant, &scope, sizeof(scope)) == 0 ? place : PROMISES_NAMES + place;
+}
+
+static const struct scope *tenant_at(size_t place)
+{
+    return place < PROMISES_NAMES ? &scope : &other_scope;
+}
+
+static struct slice name_at(const char *const *names, size_t place)
+{
+    return slice_text(names[place % PROMISES_NAMES]);
+}
+
+static unsigned queue_of(const struct command *command)
+{
+    return place_of(promises_queues, &command->scope, command->key);
+}
+
+static struct model_batch *batch_of(const struct command *command)
+{
+    return &model.batches[place_of(promises_batches, &command->scope, command->batch)];
 }
 
 /* A value begins with the number of its job. */
@@ -152,9 +176,10 @@ static void note_item(unsigned queue, const struct popped *item, bool shows_batc
     struct model_job *job = job_of(item->value);
     const bool is_part = job->is_open && job->queue == queue;
     note_delivery(&model.queues[queue]);
-    EXPECT(!shows_batch ||
-           slice_equal(item->batch,
-                       slice_text(is_part ? promises_batches[job->batch - model.batches] : "")));
+    const struct slice batch = is_part && job->batch->exists
+                                   ? name_at(promises_batches, (size_t)(job->batch - model.batches))
+                                   : slice_text("");
+    EXPECT(!shows_batch || slice_equal(item->batch, batch));
     if (item->lease_ms == 0 && is_part)
         close_part(job, 0);
     if (item->lease_ms == 0)
@@ -174,12 +199,11 @@ static void note_items(struct model_pop pop, struct slice detail)
 static void note_push(const struct command *push, struct slice detail)
 {
     struct model_job *job = &model.jobs[model.job_count++];
-    *job =
-        (struct model_job){.queue = place_of(promises_queues, push->key), .bytes = push->value.len};
+    *job = (struct model_job){.queue = queue_of(push), .bytes = push->value.len};
     (void)pushed_split(detail, &job->id);
     if (push->batch.len == 0)
         return;
-    job->batch = &model.batches[place_of(promises_batches, push->batch)];
+    job->batch = batch_of(push);
     EXPECT(job->batch->exists && !job->batch->is_cancelled && !job->batch->has_ended);
     job->is_open = true;
     job->batch->open++;
@@ -212,7 +236,7 @@ static void note_ack(const struct command *ack, struct slice detail)
 /* Closes the parts of the command's queue that it names, or all of them. */
 static void note_removal(const struct command *command, bool takes_all, unsigned reasons)
 {
-    const unsigned queue = place_of(promises_queues, command->key);
+    const unsigned queue = queue_of(command);
     struct slice ids = command->jobs;
     struct job_id id = {0};
     (void)job_id_next(&ids, &id);
@@ -222,29 +246,42 @@ static void note_removal(const struct command *command, bool takes_all, unsigned
     }
 }
 
-static void note_batch(const struct command *command)
+static void note_batch_delete(struct model_batch *batch)
 {
-    struct model_batch *batch = &model.batches[place_of(promises_batches, command->batch)];
+    batch->exists = false;
+    for (struct model_job *job = model.jobs; job < model.jobs + model.job_count; job++) {
+        if (job->batch == batch && batch->is_cancelled && job->is_open) {
+            job->batch = &model.orphans;
+            model.orphans.open++;
+            promises_met.orphans++;
+        } else if (job->batch == batch) {
+            *job = (struct model_job){0};
+        }
+    }
+}
+
+static void note_batch(const struct command *command, struct slice detail)
+{
+    struct model_batch *batch = batch_of(command);
     if (command->operation == COMMAND_BATCH_NEW) {
         EXPECT(!batch->exists);
         *batch = (struct model_batch){.exists = true, .seal_ms = now_ms + command->seal_ms};
     }
     batch->is_sealed |= command->operation == COMMAND_BATCH_SEAL && !batch->has_ended;
     batch->is_cancelled |= command->operation == COMMAND_BATCH_CANCEL && !batch->has_ended;
-    if (command->operation != COMMAND_BATCH_DELETE)
-        return;
-    batch->exists = false;
-    for (struct model_job *job = model.jobs; job < model.jobs + model.job_count; job++) {
-        if (job->batch == batch)
-            *job = (struct model_job){0};
+    if (command->operation == COMMAND_BATCH_CANCEL) {
+        EXPECT(batch->exists && slice_equal(detail, slice_of(&(uint8_t){batch->is_cancelled}, 1)));
+        promises_met.late_cancels += !batch->is_cancelled;
     }
+    if (command->operation == COMMAND_BATCH_DELETE)
+        note_batch_delete(batch);
 }
 
 static void note_call(const struct command *call, struct slice detail)
 {
     switch (call->operation) {
     case COMMAND_QUEUE_NEW_OPTIONS:
-        note_settings(&model.queues[place_of(promises_queues, call->key)], call);
+        note_settings(&model.queues[queue_of(call)], call);
         break;
     case COMMAND_QUEUE_PUSH_OPTIONS:
         note_push(call, detail);
@@ -263,7 +300,7 @@ static void note_call(const struct command *call, struct slice detail)
         note_removal(call, false, 1u << DEPARTURE_REMOVED);
         break;
     case COMMAND_QUEUE_DELETE:
-        memset(&model.queues[place_of(promises_queues, call->key)], 0, sizeof(struct model_queue));
+        memset(&model.queues[queue_of(call)], 0, sizeof(struct model_queue));
         note_removal(call, true, 1u << DEPARTURE_PURGED);
         break;
     case COMMAND_QUEUE_PURGE:
@@ -273,7 +310,7 @@ static void note_call(const struct command *call, struct slice detail)
     case COMMAND_BATCH_SEAL:
     case COMMAND_BATCH_CANCEL:
     case COMMAND_BATCH_DELETE:
-        note_batch(call);
+        note_batch(call, detail);
         break;
     default:
         break;
@@ -285,12 +322,12 @@ static void judge_refusal(const struct command *call, int error)
     const bool is_full = error == E_STORAGE_FULL || error == E_QUOTA_EXCEEDED;
     promises_met.full += is_full && call->batch.len > 0;
     if (error == E_QUEUE_EMPTY && last_detail[0] == QUEUE_LACK_RATE_LIMIT) {
-        EXPECT(may_hold_back(&model.queues[place_of(promises_queues, call->key)]));
+        EXPECT(may_hold_back(&model.queues[queue_of(call)]));
         promises_met.held_back++;
     }
     if (call->batch.len == 0)
         return;
-    const struct model_batch *batch = &model.batches[place_of(promises_batches, call->batch)];
+    const struct model_batch *batch = batch_of(call);
     if (call->operation == COMMAND_BATCH_NEW)
         EXPECT(batch->exists ? error == E_CONFLICT : is_full);
     else if (call->operation != COMMAND_QUEUE_PUSH_OPTIONS)
@@ -305,14 +342,14 @@ static void judge_refusal(const struct command *call, int error)
 static void find_departures(const struct command *call, MDB_txn *txn)
 {
     for (struct model_job *job = model.jobs; job < model.jobs + model.job_count; job++) {
-        const struct slice key = slice_text(promises_queues[job->queue]);
+        const struct slice key = name_at(promises_queues, job->queue);
         struct queue_view queue;
         if (!job->is_open)
             continue;
-        EXPECT(queue_get(txn, cacheq.queues, &scope, key, &queue) == 0);
+        EXPECT(queue_get(txn, cacheq.queues, tenant_at(job->queue), key, &queue) == 0);
         if (queue_find_job(applier.map, txn, &queue, &job->id, &(struct queue_job){0}) == 0)
             continue;
-        const bool is_moved = call->operation == COMMAND_QUEUE_MOVE && slice_equal(call->key, key);
+        const bool is_moved = call->operation == COMMAND_QUEUE_MOVE && queue_of(call) == job->queue;
         const bool is_cancelled = call->operation == COMMAND_QUEUE_WAKE && job->batch->is_cancelled;
         const unsigned reasons = (unsigned)(queue.expire_ms != 0) << DEPARTURE_EXPIRED |
                                  (unsigned)(queue.dead_len > 0) << DEPARTURE_DEAD |
@@ -361,42 +398,83 @@ static void judge_counts(const struct model_batch *batch, const struct batch_vie
     EXPECT(shown->state != BATCH_ABANDONED || batch->seal_ms <= now_ms);
 }
 
-/* Implements queue_job_fn, for the jobs in PROMISES_THEN. */
-static bool note_final_job(const struct queue_job *job, void *count)
+/* The list has each open part once. */
+static void judge_parts(const struct model_batch *batch, const struct batch_view *shown,
+                        MDB_txn *txn)
 {
-    struct model_batch *batch = &model.batches[place_of(promises_batches, job->item.data)];
-    EXPECT(batch->exists && !batch->has_ended && !is_filling(batch) && batch->open == 0);
-    batch->has_ended = true;
+    struct batch_part part = {0};
+    unsigned count = 0, open = 0;
+    for (; batch_next_part(applier.map, txn, shown->id, part.job, &part) == 0; count++) {
+        const struct model_job *job = model.jobs + model.job_count - 1;
+        while (job > model.jobs && !job_id_equal(&job->id, &part.job))
+            job--;
+        EXPECT(job->batch == batch &&
+               slice_equal(part.queue, name_at(promises_queues, job->queue)));
+        open += job->is_open;
+    }
+    EXPECT(count == shown->open && open == batch->open);
+}
+
+/* Implements batch_visit_fn. */
+static bool count_batch(const struct batch_view *batch, void *count)
+{
+    (void)batch;
     ++*(unsigned *)count;
     return true;
 }
 
-static void judge_batches(const struct command *call)
+struct final_jobs {
+    const struct scope *tenant;
+    unsigned count;
+};
+
+/* Implements queue_job_fn, for the jobs in PROMISES_THEN. */
+static bool note_final_job(const struct queue_job *job, void *arg)
 {
-    const struct model_batch before[] = {model.batches[0], model.batches[1], model.batches[2]};
+    struct final_jobs *found = arg;
+    struct model_batch *batch =
+        &model.batches[place_of(promises_batches, found->tenant, job->item.data)];
+    EXPECT(batch->exists && !batch->has_ended && !is_filling(batch) && batch->open == 0);
+    batch->has_ended = true;
+    found->count++;
+    return true;
+}
+
+/* Judges the batches of the tenant whose places begin here. */
+static void judge_batches(unsigned first)
+{
+    const struct scope *tenant = tenant_at(first);
+    const struct model_batch *batches = &model.batches[first];
+    const struct model_batch before[] = {batches[0], batches[1], batches[2]};
+    const struct slice all = slice_text("");
     MDB_txn *txn = begin_reading(NULL, NULL);
     struct queue_view then;
     struct batch_view shown;
-    unsigned final_jobs = 0;
-    find_departures(call, txn);
-    if (queue_get(txn, cacheq.queues, &scope, slice_text(PROMISES_THEN), &then) == 0)
+    struct final_jobs final_jobs = {tenant, 0};
+    unsigned in_list = 0, existing = 0;
+    if (queue_get(txn, cacheq.queues, tenant, slice_text(PROMISES_THEN), &then) == 0)
         EXPECT(queue_scan_by_arrival(applier.map, txn, &then, 0, note_final_job, &final_jobs) == 0);
-    for (unsigned i = 0; i < PROMISES_BATCHES; i++) {
-        const struct model_batch *batch = &model.batches[i];
-        const int error =
-            batch_get(applier.map, txn, &scope, slice_text(promises_batches[i]), &shown);
+    for (unsigned i = 0; i < PROMISES_NAMES; i++) {
+        const struct model_batch *batch = &batches[i];
+        const int error = batch_get(applier.map, txn, tenant, name_at(promises_batches, i), &shown);
         EXPECT(error == (batch->exists ? 0 : E_NOT_FOUND));
-        if (batch->exists)
-            judge_counts(batch, &shown);
+        if (!batch->exists)
+            continue;
+        existing++;
+        judge_counts(batch, &shown);
+        judge_parts(batch, &shown, txn);
         if (batch->has_ended == before[i].has_ended)
             continue;
         EXPECT(shown.open == 0);
         judge_failures(batch, shown.id, txn);
         promises_met.ends[shown.state]++;
     }
+    EXPECT(batch_scan(applier.map, txn, tenant, all, all, count_batch, &in_list) == 0);
+    EXPECT(in_list == existing);
     end_reading();
-    if (final_jobs > 0) /* so the next batch has to create it again */
-        EXPECT(queue_delete(PROMISES_THEN) == 0);
+    const struct command delete = {COMMAND_QUEUE_DELETE, *tenant, .key = slice_text(PROMISES_THEN)};
+    if (final_jobs.count > 0) /* so the next batch has to create it again */
+        EXPECT(apply(&delete) == 0);
 }
 
 /* ---- entries ---- */
@@ -420,8 +498,7 @@ void promises_apply(const struct command *calls, unsigned count)
     const bool is_plain = calls->operation == COMMAND_QUEUE_POP;
     const bool is_pop = is_plain || calls->operation == COMMAND_QUEUE_TAKE_OPTIONS;
     if (is_pop)
-        model.pops[last_sequence(SESSION_A) + 1] =
-            (struct model_pop){place_of(promises_queues, calls->key), is_plain};
+        model.pops[last_sequence(SESSION_A) + 1] = (struct model_pop){queue_of(calls), is_plain};
     const int error = count > 1 ? apply_together(calls, count)
                       : is_pop || calls->operation == COMMAND_QUEUE_WAIT_RENEW
                           ? apply_as(SESSION_A, calls)
@@ -435,7 +512,10 @@ void promises_apply(const struct command *calls, unsigned count)
     note_deferred(calls);
     if (error != 0 && count == 1)
         judge_refusal(calls, error);
-    judge_batches(calls);
+    find_departures(calls, begin_reading(NULL, NULL));
+    end_reading();
+    for (unsigned first = 0; first < PLACES; first += PROMISES_NAMES)
+        judge_batches(first);
 }
 
 /* cacheq.wake_ms may be too early, and a restart corrects it. The log must not depend on that. */
@@ -456,14 +536,14 @@ void promises_settle(void)
         promises_apply(
             &(struct command){.operation = wakes ? COMMAND_QUEUE_WAKE : COMMAND_QUEUE_SWEEP}, 1);
     }
-    for (const struct model_batch *batch = model.batches; batch < model.batches + PROMISES_BATCHES;
-         batch++)
+    EXPECT(model.orphans.open == 0);
+    for (const struct model_batch *batch = model.batches; batch < model.batches + PLACES; batch++)
         EXPECT(!batch->exists || batch->has_ended || is_filling(batch) ||
                (batch->open > 0 && !batch->is_cancelled));
     MDB_txn *txn = begin_reading(NULL, NULL);
-    for (unsigned i = 0; i < PROMISES_QUEUES; i++) {
+    for (unsigned i = 0; i < PLACES; i++) {
         struct queue_view queue;
-        if (queue_get(txn, cacheq.queues, &scope, slice_text(promises_queues[i]), &queue) == 0 &&
+        if (queue_get(txn, cacheq.queues, tenant_at(i), name_at(promises_queues, i), &queue) == 0 &&
             queue.waiters > 0 && queue_can_pop(&queue) && queue_can_lease(&queue) &&
             !queue_has_only_suspects(&queue))
             EXPECT(may_hold_back(&model.queues[i]));

@@ -7,17 +7,16 @@
 #include "shm/queue_batches.h"
 #include "steering.h"
 
-#define PROMISES_QUEUES 3
-#define PROMISES_BATCHES 3
+#define PROMISES_NAMES 3   /* of queues, and of batches. `scope` and `other_scope` use the same */
 #define PROMISES_JOBS 4000 /* pushes of one workload; it has no more entries either */
 #define PROMISES_THEN "final"
 
-extern const char *const promises_queues[PROMISES_QUEUES],
-    *const promises_batches[PROMISES_BATCHES];
+extern const char *const promises_queues[PROMISES_NAMES], *const promises_batches[PROMISES_NAMES];
 
 struct promises_tally { /* what the workloads have met */
     unsigned departures[DEPARTURE_CANCELLED + 1], ends[BATCH_CANCELLED + 1];
     unsigned held_back, woken, full;
+    unsigned late_cancels, orphans; /* the latter: open parts of cancelled and deleted batches */
 };
 extern struct promises_tally promises_met;
 

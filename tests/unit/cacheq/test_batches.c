@@ -82,6 +82,40 @@ Test(batches, a_cancel_takes_turns_with_queues_and_keeps_only_the_first_failures
     cr_assert_eq(cacheq.used_bytes + quota_used(), 0);
 }
 
+/* Deletes the batch after the first step of its cancel, and begins another one of its name. */
+static void replace_during_cancel(void)
+{
+    const struct command calls[] = {batch_command(COMMAND_BATCH_DELETE),
+                                    batch_command(COMMAND_BATCH_NEW), part_command("new")};
+    push_parts(3 * WAKE_STEP_PARTS, "old");
+    cr_assert_eq(apply_to_batch(COMMAND_BATCH_CANCEL), 0);
+    cr_assert_eq(wake(), WAKE_STEP_PARTS);
+    raise_to(CANCELS_LEVEL);
+    cr_assert_eq(apply_together(calls, 3), 0);
+}
+
+Test(batches, a_cancel_survives_the_delete_of_its_batch_and_a_restart)
+{
+    replace_during_cancel();
+    caching_commit();
+    caching_restart();
+    cr_assert_eq(wake(), WAKE_STEP_PARTS);
+    cr_assert_eq(count(cacheq.failures), WAKE_STEP_PARTS, "nobody could read further ones");
+    elapse(0);
+    sweep_all();
+    cr_assert(length("q") == 1 && length("then") == 0 && read_batch().open == 1);
+    cr_assert(count(cacheq.batches) == 1 && count(cacheq.failures) == 0);
+}
+
+Test(batches, a_deleted_tenant_leaves_no_hidden_batch)
+{
+    replace_during_cancel();
+    cr_assert_eq(purge_scope(&scope, 0), 0);
+    sweep_all();
+    cr_assert_eq(count(cacheq.batches) + count(cacheq.parts) + count(cacheq.wakes), 0);
+    cr_assert_eq(cacheq.used_bytes + quota_used(), 0);
+}
+
 Test(batches, a_cancel_gives_the_place_of_a_leased_part_to_a_waiter)
 {
     struct command limit = command_for(COMMAND_QUEUE_NEW_OPTIONS, "q");

@@ -5,7 +5,8 @@
 #include "promises.h"
 #include "tests/unit/lib/rounds.h"
 
-#define STEPS 1200
+#define STEPS 1500
+#define MOST_CALLS 4
 #define FULL_BYTES 8000
 
 TestSuite(promises, .init = caching_init, .fini = caching_fini, .timeout = 600);
@@ -14,6 +15,7 @@ enum trouble { FULL_CACHE = 1, FULL_QUOTA = 2, RESTARTS = 4, DELETED_TENANT = 8 
 
 static struct rng rng;
 static uint64_t limit_bytes;
+static const struct scope *tenant; /* of the next entry */
 
 static bool chance(unsigned one_in)
 {
@@ -22,12 +24,13 @@ static bool chance(unsigned one_in)
 
 static const char *some_queue(void)
 {
-    return promises_queues[rng_below(&rng, PROMISES_QUEUES)];
+    return promises_queues[rng_below(&rng, PROMISES_NAMES)];
 }
 
 static struct command some_call(enum command_operation operation)
 {
     struct command command = command_for(operation, some_queue());
+    command.scope = *tenant;
     command.limit_bytes = limit_bytes;
     return command;
 }
@@ -35,7 +38,7 @@ static struct command some_call(enum command_operation operation)
 static struct command batch_call(enum command_operation operation, const char *name)
 {
     return (struct command){operation,
-                            scope,
+                            *tenant,
                             .batch = slice_text(name),
                             .then = slice_text(PROMISES_THEN),
                             .seal_ms = rng_between(&rng, 500, 8000),
@@ -44,7 +47,7 @@ static struct command batch_call(enum command_operation operation, const char *n
 
 static const char *some_batch(void)
 {
-    return promises_batches[rng_below(&rng, PROMISES_BATCHES)];
+    return promises_batches[rng_below(&rng, PROMISES_NAMES)];
 }
 
 /* ---- the calls ---- */
@@ -116,7 +119,7 @@ static struct command make_call_on_job(enum command_operation operation, bool ne
     struct sample sample = {.item.job.queue = 1};
     struct queue_view queue = {0};
     MDB_txn *txn = begin_reading(NULL, NULL);
-    (void)queue_get(txn, cacheq.queues, &scope, command.key, &queue);
+    (void)queue_get(txn, cacheq.queues, tenant, command.key, &queue);
     (void)queue_scan_items(applier.map, txn, &queue, state, &(struct queue_place){0}, sample_item,
                            &sample, &(bool){false});
     end_reading();
@@ -150,8 +153,19 @@ static struct command make_rare_call(void)
     return chance(4) ? make_settings() : make_call_on_job(on_jobs[place], place < 3);
 }
 
+/* Cancels, deletes and begins one batch, in any order. Returns the number of calls. */
+static unsigned make_batch_calls(struct command calls[MOST_CALLS], const char *batch)
+{
+    static const enum command_operation cycle[] = {COMMAND_BATCH_CANCEL, COMMAND_BATCH_DELETE,
+                                                   COMMAND_BATCH_NEW};
+    const unsigned count = (unsigned)rng_between(&rng, 1, MOST_CALLS);
+    for (unsigned i = 0; i < count; i++) /* most other orders are refused */
+        calls[i] = batch_call(cycle[chance(2) ? i % 3 : rng_below(&rng, 3)], batch);
+    return count;
+}
+
 /* Returns the number of calls. */
-static unsigned make_entry(struct command calls[3])
+static unsigned make_entry(struct command calls[MOST_CALLS])
 {
     const uint64_t kind = rng_below(&rng, 100);
     const char *batch = some_batch();
@@ -171,6 +185,8 @@ static unsigned make_entry(struct command calls[3])
         calls[2] = batch_call(COMMAND_BATCH_SEAL, batch);
         return 3;
     }
+    if (kind < 7)
+        return make_batch_calls(calls, batch);
     calls[0] = kind < 35   ? make_push(chance(4) ? "" : batch)
                : kind < 52 ? make_pop()
                : kind < 59 ? make_call_on_job(COMMAND_QUEUE_ACK, true)
@@ -195,18 +211,24 @@ static void delete_tenant(void)
     }
 }
 
-static void delete_all(void)
+static void delete_all(const struct scope *whose)
 {
-    for (unsigned i = 0; i < PROMISES_BATCHES; i++) {
+    tenant = whose;
+    for (unsigned i = 0; i < PROMISES_NAMES; i++) {
         const struct command cancel = batch_call(COMMAND_BATCH_CANCEL, promises_batches[i]);
         const struct command delete = batch_call(COMMAND_BATCH_DELETE, promises_batches[i]);
         promises_apply(&cancel, 1);
-        promises_settle();
+        if (chance(2))
+            promises_settle();
         promises_apply(&delete, 1);
     }
-    for (unsigned i = 0; i < PROMISES_QUEUES; i++)
-        cr_assert_eq(queue_delete(promises_queues[i]), 0);
-    cr_assert_eq(queue_delete(PROMISES_THEN), 0);
+    for (unsigned i = 0; i < PROMISES_NAMES; i++) {
+        const struct slice key = slice_text(promises_queues[i]);
+        promises_apply(&(struct command){COMMAND_QUEUE_DELETE, *tenant, .key = key}, 1);
+    }
+    promises_settle();
+    const struct slice then = slice_text(PROMISES_THEN);
+    cr_assert_eq(apply(&(struct command){COMMAND_QUEUE_DELETE, *tenant, .key = then}), 0);
 }
 
 /* Returns a hash of all results. */
@@ -220,8 +242,9 @@ static uint64_t run(unsigned seed, unsigned troubles)
     limit_bytes = troubles & FULL_CACHE ? FULL_BYTES : LIMIT_NONE;
     set_quota(troubles & FULL_QUOTA ? FULL_BYTES : QUOTA_NONE);
     for (unsigned step = 0; step < STEPS; step++) {
-        struct command calls[3];
+        struct command calls[MOST_CALLS];
         now_ms += rng_below(&rng, chance(100) ? 2000 : 30);
+        tenant = chance(4) ? &other_scope : &scope;
         const unsigned count = make_entry(calls);
         promises_apply(calls, count);
         if (chance(5))
@@ -231,7 +254,8 @@ static uint64_t run(unsigned seed, unsigned troubles)
             step % 2 == 0 ? caching_restart() : caching_move();
         }
     }
-    troubles &DELETED_TENANT ? delete_tenant() : delete_all();
+    delete_all(&other_scope);
+    troubles &DELETED_TENANT ? delete_tenant() : delete_all(&scope);
     sweep_all();
     now_ms += 60000; /* the session's waiters have left */
     (void)expire();
@@ -253,6 +277,8 @@ Test(promises, no_window_has_too_many_jobs_and_each_batch_ends_once_with_exact_c
         cr_assert_gt(promises_met.ends[state], 5, "state %d", state);
     cr_assert(promises_met.held_back > 20 && promises_met.woken > 20 && promises_met.full > 20,
               "%u %u %u", promises_met.held_back, promises_met.woken, promises_met.full);
+    cr_assert_gt(promises_met.late_cancels, 20);
+    cr_assert_gt(promises_met.orphans, 20);
 }
 
 Test(promises, a_replica_that_restarts_agrees)

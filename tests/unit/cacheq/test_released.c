@@ -1,12 +1,12 @@
 /* Below level 1, commands have the same results as in release 0.1.0, and leave the same records.
  * Otherwise nodes that were upgraded at different times would differ: the numbers of items become a
  * part of the ids of leases, for example. The expected checksums come from this file, built in a
- * tree of that release. The same holds for level 2 and release 0.3.0. */
+ * tree of that release. The same holds for level 2 and 0.3.0, and for level 10 and 1.0.0. */
 #include <stdio.h>
 
 #include "base/hash.h"
 #include "base/rng.h"
-#include "caching.h"
+#include "steering.h"
 
 #define COMMANDS 12000
 #define QUEUES 6
@@ -183,4 +183,45 @@ Test(released, so_does_a_log_with_leases_at_level_2)
     note_records(MAP_META); /* its state hash covers the long results, too */
     cr_assert_eq(results, 0x8e737a18, "%08x", results);
     cr_assert_eq(records, 0x6cd954cc, "%08x", records);
+}
+
+static struct command some_call_of_batches(const struct scope *tenant)
+{
+    static const enum command_operation operations[] = {
+        COMMAND_BATCH_NEW,    COMMAND_BATCH_SEAL,         COMMAND_BATCH_CANCEL,
+        COMMAND_BATCH_DELETE, COMMAND_QUEUE_PUSH_OPTIONS, COMMAND_QUEUE_PUSH_OPTIONS};
+    struct command call =
+        command_for(operations[rng_below(&rng, sizeof(operations) / sizeof(operations[0]))], "q");
+    call.scope = *tenant;
+    call.batch = call.value = slice_text("b");
+    call.then = call.key; /* which creates the queue */
+    call.seal_ms = 60000;
+    return call;
+}
+
+Test(released, so_does_a_log_that_cancels_deletes_and_begins_batches_at_level_10)
+{
+    static const enum map_database databases[] = {
+        MAP_BATCHES, MAP_BATCH_NAMES, MAP_PARTS,  MAP_FAILURES, MAP_QUEUES, MAP_ITEMS,
+        MAP_WAKES,   MAP_DELETED,     MAP_QUOTAS, MAP_OWNERS,   MAP_META};
+    raise_to(10);
+    rng_init(&rng, 41567);
+    for (unsigned i = 1; i <= 2000; i++) {
+        const struct scope *tenant = rng_below(&rng, 2) > 0 ? &scope : &other_scope;
+        const unsigned count = (unsigned)rng_between(&rng, 1, 3);
+        struct command calls[3];
+        for (unsigned j = 0; j < count; j++)
+            calls[j] = some_call_of_batches(tenant);
+        const int error = count > 1 ? apply_together(calls, count) : apply(calls);
+        note_result(0, i, error, slice_text(last_detail));
+        if (i % 10 > 0)
+            continue;
+        (void)wake();
+        (void)purge_queues();
+        caching_commit();
+        for (unsigned j = 0; j < sizeof(databases) / sizeof(databases[0]); j++)
+            note_records(databases[j]);
+    }
+    cr_assert_eq(results, 0xed1ee517, "%08x", results);
+    cr_assert_eq(records, 0x3339d22c, "%08x", records);
 }
