@@ -10,6 +10,7 @@ from harness.batches import begin, call, failures, final_job, progress, push_par
 from harness.calls import STRICT
 from harness.client import expect
 from harness.quotas import fill_queue, limit, use
+from harness.wait import until
 
 
 @pytest.fixture
@@ -49,8 +50,8 @@ def test_each_part_is_counted_once_and_each_failure_has_its_reason(api):
     assert [(f["error"], f["job"]) for f in failures(api, "b", limit=3)] == list(jobs.items())
     expect(api.queue_move("dead"), 200)
     expect(api.pop("q", lease=0), 200)
-    for verb in "seal", "cancel":
-        expect(write(api, verb, "b"), 200)
+    expect(write(api, "seal", "b"), 200)
+    assert expect(write(api, "cancel", "b"), 200).json["cancelled"] is False
     assert progress(api, "b") == ("sealed", True, 0, 1, 4)
     assert api.queue_length("reports").json["pushed"] == 1
     assert expect(api.push("q", "late", batch="b"), 409).json["reason"] == "ended"
@@ -76,7 +77,7 @@ def test_a_cancel_removes_only_its_parts_and_keeps_little_of_them(api):
     running = api.pop("q").json
     part(api, "€" * 100, order_key="k")
     expect(api.push("q", "stranger", order_key="k"), 200)
-    expect(write(api, "cancel", "b"), 200)
+    assert expect(write(api, "cancel", "b"), 200).json["cancelled"] is True
     assert expect(api.push("q", "late", batch="b"), 409).json["reason"] == "cancelled"
     final_job(api)
     assert progress(api, "b") == ("cancelled", True, 0, 0, 2)
@@ -121,6 +122,36 @@ def test_the_parts_of_a_deleted_batch_run_on_as_plain_jobs(api):
     begin(api, "b")
     assert "batch" not in api.all_items("q")[0] | api.pop("q", lease=0).json
     assert progress(api, "b") == ("filling", False, 0, 0, 0)
+
+
+def test_a_cancel_removes_all_parts_of_a_batch_that_is_deleted_and_begun_again(api):
+    push_parts(api, "q", "b", ["old"] * 1000)
+    calls = step("cancel", "b"), step("delete", "b"), step("new", "b", then="reports")
+    assert expect(call(api, *calls), 200).json["results"] == [{"cancelled": True}, {}, {}]
+    assert [batch["key"] for batch in api.get_path("/queue/batch/list").data] == ["b"]
+    part(api, "new")
+    until(lambda: api.queue_length("q").json["length"] == 1, "the old parts are removed")
+    assert progress(api, "b") == ("filling", False, 1, 0, 0)
+    expect(api.pop("reports"), 404, "QUEUE_EMPTY")
+
+
+def test_the_open_parts_come_in_pages_while_others_end(api):
+    def page(**query):
+        return api.get_path("/queue/batch/parts", key="b", **query)
+
+    expect(api.queue_new("other"), 200)
+    begin(api, "c")
+    part(api, "v", "other", "c")
+    assert page().json == {"data": []}
+    places = [("q", {"order_key": "k"})] * 2 + [("q", {"delay": 600}), ("other", {"priority": 3})]
+    parts = [{"queue": queue, "job": part(api, "v", queue, **how)} for queue, how in places]
+    leased = api.pop("q").json
+    assert page().json == {"data": parts}
+    first = page(limit=1).json
+    expect(api.ack("q", leased["id"]), 200)
+    assert first["data"] == parts[:1]
+    assert page(after=first["next"], limit=3).json == page().json == {"data": parts[1:]}
+    assert "'after'" in expect(page(after="7"), 400).json["message"]
 
 
 @pytest.mark.parametrize(
@@ -180,11 +211,13 @@ def test_a_key_with_a_prefix_reaches_nothing_outside_it(node):
         part(a, "v", "a:q", "a:wide")
         expect(write(a, "cancel", "a:wide"), 403)
         expect(a.get_path("/queue/batch/failures", key="a:wide"), 403)
+        expect(a.get_path("/queue/batch/parts", key="a:wide"), 403)
         expect(write(a, "seal", "a:wide"), 200)
         expect(wide.queue_new("a:own", dead="dead"), 200)  # a queue, not the batch
         begin(a, "a:own", "a:r")
         expect(wide.push("q", "secret", batch="a:own"), 403)
         part(wide, "v", "a:q", "a:own")
+        assert len(a.get_path("/queue/batch/parts", key="a:own").data) == 1
         expect(write(a, "cancel", "a:own"), 200)
         assert final_job(a, "a:r")["value"] == "a:own"
         assert len(failures(a, "a:own")) == 1

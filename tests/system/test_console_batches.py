@@ -80,6 +80,25 @@ def test_a_batch_shows_its_progress_and_failures_as_text_and_is_cancelled(consol
     console.wait_text("No batches yet.")
 
 
+def test_an_open_part_leads_to_its_job_and_a_late_cancel_is_reported(console, api, token):
+    expect(api.queue_new(MARKUP), 200)
+    batches.begin(api, "b")
+    job = expect(api.push(MARKUP, "the last row", batch="b"), 200).json["job"]
+    expect(batches.write(api, "seal", "b"), 200)
+    console.sign_in(token)
+    console.visit("batches", key="b")
+    console.click("Open parts")
+    console.wait_row(Job=job, Queue=MARKUP)
+    console.click(job)
+    console.wait_text("the last row")
+
+    console.visit("batches", key="b")
+    console.click("Cancel")
+    expect(api.pop(MARKUP), 200)
+    batches.final_job(api)
+    console.confirm("Cancel batch", "It had already ended.")
+
+
 def test_a_key_with_a_prefix_sees_only_the_counts_of_a_wider_batch(console, api, root):
     batches.begin(api, "a/b")
     scope = api.get_path("/limits").json["scope"]

@@ -66,6 +66,17 @@ void call_batches_write(struct request *request)
     write_propose(request, &command);
 }
 
+void call_batches_cancelled(struct request *request, const struct inflight_outcome *outcome)
+{
+    struct buf *out = response_begin(request);
+    json_begin(out);
+    if (outcome->detail.len > 0) /* from CANCELS_LEVEL on */
+        json_put_bool(out, "cancelled", *(const uint8_t *)outcome->detail.data != 0);
+    write_put_index(request, out, outcome->index);
+    json_end(out);
+    response_ok(request);
+}
+
 /* Earlier releases ignored the field, so only a strict request is refused for one that is no name,
  * or comes too early. */
 bool batches_take_part(struct request *request, struct command *push)
@@ -119,6 +130,18 @@ static int batches_find(struct request *request, struct map *map, MDB_txn *txn,
         return error;
     request_refuse_about(request, REPLY_NOT_FOUND_KEY, "batch '", name, "' does not exist");
     return 0;
+}
+
+/* The same, but it refuses a batch that may have parts outside the token's prefix. */
+static int batches_find_within(struct request *request, struct map *map, MDB_txn *txn,
+                               struct batch_view *batch, bool *found)
+{
+    int error = batches_find(request, map, txn, batch, found);
+    if (*found && !batch_is_within(batch, auth_prefix(&request->who))) {
+        batches_refuse(request, BATCH_REFUSAL_PARTS);
+        *found = false;
+    }
+    return error;
 }
 
 struct batches_shown {
@@ -184,6 +207,45 @@ int call_batches_list(struct request *request, struct map *map, MDB_txn *txn)
     return page_end(&list.page, request, error);
 }
 
+/* ---- open parts ---- */
+
+/* "next" is the last job of a page. */
+static bool batches_take_last_job(struct request *request, struct job_id *out)
+{
+    struct slice text;
+    *out = (struct job_id){0};
+    if (!query_find(&request->query, "after", &text) || text.len == 0 || job_id_parse(text, out))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST, "'after' must be the 'next' of a page of parts");
+    return false;
+}
+
+int call_batches_parts(struct request *request, struct map *map, MDB_txn *txn)
+{
+    char next[JOB_ID_TEXT_BYTES];
+    struct batch_view batch;
+    struct batch_part part;
+    struct job_id last;
+    struct page page;
+    bool found;
+    if (!page_begin_unkeyed(&page, request) || !batches_take_last_job(request, &last))
+        return 0;
+    int error = batches_find_within(request, map, txn, &batch, &found);
+    if (!found)
+        return error;
+    while ((error = batch_next_part(map, txn, batch.id, last, &part)) == 0 &&
+           page_admit(&page, part.queue.len)) {
+        json_open_object(page.out, NULL);
+        json_put_string(page.out, "queue", part.queue);
+        queues_put_job(page.out, &part.job);
+        json_close_object(page.out);
+        last = part.job;
+    }
+    job_id_format(next, &last);
+    page_note_last(&page, slice_text(next));
+    return page_end(&page, request, error == E_NOT_FOUND ? 0 : error);
+}
+
 /* ---- failures ---- */
 
 /* A text that was cut within a character stays a text, without that character. */
@@ -234,13 +296,9 @@ int call_batches_failures(struct request *request, struct map *map, MDB_txn *txn
     bool found;
     if (!page_begin_unkeyed(&page, request) || !batches_take_after(request, &number))
         return 0;
-    int error = batches_find(request, map, txn, &batch, &found);
+    int error = batches_find_within(request, map, txn, &batch, &found);
     if (!found)
         return error;
-    if (!batch_is_within(&batch, auth_prefix(&request->who))) {
-        batches_refuse(request, BATCH_REFUSAL_PARTS);
-        return 0;
-    }
     while ((error = batch_find_failure(map, txn, batch.id, number, &failure)) == 0 &&
            page_admit(&page, failure.value.len + failure.error.len)) {
         batches_put_failure(page.out, &failure);

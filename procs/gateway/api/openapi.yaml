@@ -1790,7 +1790,21 @@ paths:
       tags: [queues]
       summary: Remove the open parts of a batch, and end it
       requestBody: *key_body
-      responses: {<<: *write_results, '404': *NotFound}
+      responses:
+        <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json:
+              schema:
+                title: CancelResponse
+                allOf: [*Indexed]
+                properties:
+                  cancelled: &cancelled
+                    type: boolean
+                    description: Whether the batch is now cancelled. If not, it had ended before.
+                    x-since: 1.1.0
+        '404': *NotFound
   /queue/batch/delete:
     post:
       <<: *write
@@ -1852,7 +1866,7 @@ paths:
       x-since: 1.0.0
       tags: [queues]
       summary: List the first 10,000 parts of a batch that have failed
-      parameters:
+      parameters: &page_of_parts
         - *KeyInQuery
         - {name: after, in: query, description: The last `next`., schema: {type: string}}
         - *PageLimit
@@ -1880,6 +1894,32 @@ paths:
                         encoding: *Encoding
                         bytes: {<<: *Count, description: The size of the whole value.}
                         error: {type: string, description: Why the part has failed.}
+        '404': *NotFound
+  /queue/batch/parts:
+    get:
+      <<: *read
+      operationId: listJobBatchParts
+      x-since: 1.1.0
+      tags: [queues]
+      summary: List the open parts of a batch
+      parameters: *page_of_parts
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: OpenPartPage
+                allOf: [*Page]
+                properties:
+                  data:
+                    type: array
+                    items:
+                      title: OpenPart
+                      type: object
+                      required: [queue, job]
+                      properties: {queue: *Key, job: *Job}
         '404': *NotFound
 
   # ---- events and watching ---------------------------------------------------------------------
@@ -2178,6 +2218,7 @@ paths:
                             fence: *Fence
                             deleted: *Count
                             removed: *Count
+                            cancelled: *cancelled
                         - {type: 'null'}
         '404':
           description: A call needs a cache entry, a queue, an item or a batch that does not exist.

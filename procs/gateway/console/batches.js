@@ -1,10 +1,10 @@
-// batches.js - the views of batches: all with their progress, and one with its failures.
+// batches.js - the views of batches: all with their progress, and one with its parts.
 
 import { hasStatus, nullIfMissing } from "./client.js";
 import { preview } from "./content.js";
 import { ask } from "./dialog.js";
 import {
-  badge, button, buttons, code, hint, html, link, muted, paragraph, svg, tiles,
+  badge, button, buttons, code, hint, html, link, muted, paragraph, svg, tabLink, tiles,
 } from "./dom.js";
 import * as format from "./format.js";
 import { batchLink, errorCell, queueLink } from "./jobs.js";
@@ -14,6 +14,7 @@ import { Heading } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 /** @typedef {import("./content.js").Encoded & import("./jobs.js").Job} Failure */
+/** @typedef {{queue: string, job: string}} OpenPart */
 
 /**
  * An item of /queue/batch/list. It has no `then` if that is outside the token's prefix.
@@ -62,10 +63,11 @@ function cancelBatch(context, key) {
     refusal: "Let it run",
     destroys: true,
     async run({ write }) {
-      await write("/queue/batch/cancel", { key });
-      // A cancel after the end changes nothing, and succeeds too.
-      const batch = await context.client.get("/queue/batch/get", { key }).catch(() => null);
-      return batch && batch.state !== "cancelled" ? "It had already ended." : "Cancelled.";
+      let { cancelled } = await write("/queue/batch/cancel", { key });
+      // While a node runs 1.0.0, only the batch shows whether the cancel came too late.
+      cancelled ??= await context.client.get("/queue/batch/get", { key })
+        .then(({ state }) => state === "cancelled", () => true);
+      return cancelled ? "Cancelled." : "It had already ended.";
     },
   });
 }
@@ -93,8 +95,9 @@ function batchView(context, key) {
   const heading = new Heading(code(key), [link(address("batches"), "Batches")]);
   /** @type {Batch} as it was last seen */
   let batch;
-  /** A batch that a key with a wider prefix has begun hides its failures, and refuses a cancel. */
+  /** A batch that a key with a wider prefix has begun hides its parts, and refuses a cancel. */
   let isForeign = false;
+  const showsOpen = context.params.state === "open";
 
   /** @param {string | undefined} after */
   async function load(after) {
@@ -104,7 +107,8 @@ function batchView(context, key) {
       throw new Error("This batch does not exist. Its final job may have deleted it.");
     }
     batch = found;
-    return context.client.get("/queue/batch/failures", { key, after, limit: PAGE_ROWS })
+    const path = showsOpen ? "/queue/batch/parts" : "/queue/batch/failures";
+    return context.client.get(path, { key, after, limit: PAGE_ROWS })
       .catch((error) => {
         if (!hasStatus(error, 403)) throw error;
         isForeign = true;
@@ -121,7 +125,7 @@ function batchView(context, key) {
     ] : []));
     const notes = [
       STATES[state].note,
-      isForeign && "This key cannot see the failures, which may be outside its prefix.",
+      isForeign && "This key cannot see the failures and parts, which may be outside its prefix.",
     ];
     const done = `${format.count(succeeded + failed)} of ` +
       `${format.several(succeeded + failed + open, "part")} done`;
@@ -136,19 +140,24 @@ function batchView(context, key) {
         ...(ended && { Ended: endedAgo(batch) }),
         ...(then && { "Final job in": queueLink(then) }),
       }),
-      html("h2", { "data-key": "failures" }, failed > KEPT_FAILURES
-        ? `The first ${format.count(KEPT_FAILURES)} failures` : "Failures"),
+      html("nav", { "class": "tabs", "aria-label": "Parts", "data-key": "tabs" },
+        tabLink(address("batches", { key }), !showsOpen, failed > KEPT_FAILURES
+          ? `The first ${format.count(KEPT_FAILURES)} failures` : "Failures"),
+        tabLink(address("batches", { key, state: "open" }), showsOpen, "Open parts")),
     ];
   }
 
-  /** @type {import("./dom.js").Column<Failure>[]} */
-  const columns = [
+  /** @type {import("./dom.js").Column<OpenPart & Failure>[]} */
+  const columns = showsOpen ? [
+    ["Job", ({ queue, job }) => link(address("queues", { key: queue, job }), code(job)), "id"],
+    ["Queue", ({ queue }) => queueLink(queue), "wide"],
+  ] : [
     ["Job", ({ job = "" }) => code(job), "id"],
     ["Value", failedValue, "wide"],
     ["Error", (failure) => errorCell(context, failure), "wide"],
   ];
-  const identify = (/** @type {Failure} */ { job }) => job;
-  const nothing = "No failures to show.";
+  const identify = (/** @type {OpenPart & Failure} */ { job }) => job;
+  const nothing = `No ${showsOpen ? "open parts" : "failures"} to show.`;
   const list = new List(context, { load, identify, columns: () => columns, nothing, above });
   return [heading.element, ...list.elements];
 }

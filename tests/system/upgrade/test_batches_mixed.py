@@ -1,10 +1,11 @@
-"""Queues of release 0.10.0 get rate limits and batches at level 10, and not before."""
+"""Rate limits and batches come at level 10, and cancels that survive a delete at level 11."""
 
 from contextlib import closing
 
-from harness.batches import begin, call, final_job, progress, step, write
+from harness.batches import begin, call, final_job, progress, push_parts, step, write
 from harness.calls import STRICT
 from harness.client import expect
+from harness.wait import until
 
 FIELDS = {
     "rate_limit": ("/queue/new", {"key": "q", "rate_limit": 1, "rate_per": 86400}),
@@ -64,4 +65,27 @@ def test_they_are_refused_until_the_last_node_is_upgraded(make_old):
         assert client.pop("q", lease=0).json["batch"] == "b"
         assert final_job(client)["value"] == "b"
         assert progress(client, "b") == ("sealed", True, 0, 1, 0)
+    cluster.wait_equal()
+
+
+def test_a_delete_ends_a_cancel_until_the_last_node_of_1_0_0_is_upgraded(make_old):
+    upgrade = make_old(level=10, new=2)
+    cluster, (first, _, last) = upgrade.cluster, upgrade.nodes
+    upgrade.lead(first)
+    with closing(first.client(cluster.create_key("jobs"))) as client:
+        for name in "early", "late":
+            expect(client.queue_new(name), 200)
+            begin(client, name)
+            push_parts(client, name, name, ["v"] * 3)
+        early = call(client, step("cancel", "early"), step("delete", "early"))
+        assert expect(early, 200).json["results"] == [{}, {}]
+        cluster.wait_equal()
+
+    upgrade.install(last)
+    upgrade.wait_level()
+    with closing(last.client(client.token)) as client:
+        late = call(client, step("cancel", "late"), step("delete", "late"))
+        assert expect(late, 200).json["results"] == [{"cancelled": True}, {}]
+        until(lambda: not client.all_items("late"), "its parts are removed")
+        assert len(client.all_items("early")) == 3
     cluster.wait_equal()
