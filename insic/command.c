@@ -328,17 +328,23 @@ const struct insic_command command_table[] = {
     {"queue batch seal", "<key>", TOKEN, "let a batch end after its last part",
      .path = "/queue/batch/seal", BODY(KEY_FIELD), .level = BATCHES_LEVEL},
     {"queue batch cancel", "<key>", TOKEN,
-     "remove the open parts of a batch\nThey count as failed, and the final job follows.",
-     .path = "/queue/batch/cancel", BODY(KEY_FIELD), .level = BATCHES_LEVEL},
+     "remove the open parts of a batch\n"
+     "They count as failed, and the final job follows. If the batch has already ended, nothing\n"
+     "changes, and a note says so.",
+     .run = command_queue_batch_cancel},
     {"queue batch delete", "<key>", TOKEN,
      "delete a batch and its list of failures\n"
-     "If it has not ended, its parts stay as plain jobs, and there is no final job.",
+     "If it has not ended, there is no final job. Its parts stay as plain jobs, unless it was\n"
+     "cancelled.",
      .path = "/queue/batch/delete", BODY(KEY_FIELD), .level = BATCHES_LEVEL},
     {"queue batch get", "<key>", TOKEN, "show the state and the counts of a batch",
      .run = command_queue_batch_get},
     {"queue batch list", "[prefix]", TOKEN,
      "list batches with their counts\nENDED is the time since the final job was pushed.",
      .run = command_queue_batch_list},
+    {"queue batch parts", "<key> [--limit 100]", TOKEN,
+     "list the open parts of a batch\n'queue items <queue> <job>' shows the state of one.",
+     .run = command_queue_batch_parts},
     {"queue batch failures", "<key> [--limit 100]", TOKEN,
      "list the failed parts of a batch\n"
      "A batch keeps its first 10,000 failures. The list shortens values and errors.",

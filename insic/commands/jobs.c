@@ -240,19 +240,34 @@ int command_queue_items(struct client *client, struct arguments *arguments)
                    : jobs_print_list(client, key, state, order_key, limit);
 }
 
-int command_queue_batch_failures(struct client *client, struct arguments *arguments)
+static int jobs_print_of_batch(struct client *client, const struct arguments *arguments,
+                               struct call call, const char *const *members,
+                               const char *const *titles)
 {
-    static const char *const members[] = {"job", "value", "error", NULL};
-    static const char *const titles[] = {"JOB", "VALUE", "ERROR", NULL};
     uint64_t limit;
     if (jobs_take_limit(arguments, &limit) != 0)
         return E_USAGE;
     char *query = URL_QUERY("key", arguments->list[0]);
-    const struct call call = {
-        .path = "/queue/batch/failures", .query = query, .level = BATCHES_LEVEL};
+    call.query = query;
     int error = jobs_print_table(client, call, limit, members, titles);
     free(query);
     return error;
+}
+
+int command_queue_batch_parts(struct client *client, struct arguments *arguments)
+{
+    static const char *const members[] = {"queue", "job", NULL};
+    static const char *const titles[] = {"QUEUE", "JOB", NULL};
+    const struct call call = {.path = "/queue/batch/parts", .level = BATCH_PARTS_LEVEL};
+    return jobs_print_of_batch(client, arguments, call, members, titles);
+}
+
+int command_queue_batch_failures(struct client *client, struct arguments *arguments)
+{
+    static const char *const members[] = {"job", "value", "error", NULL};
+    static const char *const titles[] = {"JOB", "VALUE", "ERROR", NULL};
+    const struct call call = {.path = "/queue/batch/failures", .level = BATCHES_LEVEL};
+    return jobs_print_of_batch(client, arguments, call, members, titles);
 }
 
 /* ---- move, retry, now, remove ---- */

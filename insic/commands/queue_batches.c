@@ -1,4 +1,4 @@
-/* queue_batches.c - begins batches of jobs, and shows their counts. */
+/* queue_batches.c - begins and cancels batches of jobs, and shows their counts. */
 #include <stdlib.h>
 
 #include "base/error.h"
@@ -20,6 +20,22 @@ int command_queue_batch_new(struct client *client, struct arguments *arguments)
     if (error == 0)
         return client_call_ok(client, &call);
     json_decref(call.body);
+    return error;
+}
+
+int command_queue_batch_cancel(struct client *client, struct arguments *arguments)
+{
+    const struct call call = {.path = "/queue/batch/cancel",
+                              .body = json_pack("{s:s}", "key", arguments->list[0]),
+                              .level = BATCHES_LEVEL};
+    json_t *answer = NULL;
+    int error = client_call(client, &call, &answer);
+    if (error == 0 && !client->options->json) {
+        puts("OK");
+        if (json_is_false(json_object_get(answer, "cancelled")))
+            print_error("Note", "the batch had already ended, so it was not cancelled");
+    }
+    json_decref(answer);
     return error;
 }
 

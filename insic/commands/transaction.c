@@ -135,6 +135,8 @@ static int transaction_print_result(json_t *result)
     else if (!json_is_null(result))
         fputs("OK", stdout);
     putchar('\n');
+    if (json_is_false(json_object_get(result, "cancelled")))
+        print_error("Note", "a batch had already ended, so it was not cancelled");
     return 0;
 }
 

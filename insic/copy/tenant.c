@@ -96,7 +96,7 @@ static void copy_tenant_warn_of_batches(const struct copy *copy)
     if (first)
         print_error("Warning",
                     "the tenant's batches, such as '%s', are not copied; those that had not ended "
-                    "get no final job",
+                    "get no final job, and the final jobs of the others find no batch",
                     copy_text(first, "key"));
     json_decref(answer);
     json_decref(refusal);

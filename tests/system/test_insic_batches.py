@@ -85,7 +85,7 @@ def test_work_runs_parts_that_add_parts_and_then_the_final_job(insic, queue, api
     assert run.text == "b 1 []\n"
     assert "Conflict: the batch has ended" in queue("push", "q", "late", "--batch", "b 1").error
     assert queue("batch", "delete", "b 1").text == "OK\n"
-    for verb in "get", "seal", "cancel", "failures":
+    for verb in "get", "seal", "cancel", "parts", "failures":
         assert queue("batch", verb, "b 1", "--exit-codes").status == 3
 
 
@@ -93,7 +93,10 @@ def test_a_cancel_is_listed_with_its_failures_in_pages(queue, api):
     for name in "a", "b":
         batches.begin(api, name)
     batches.push_parts(api, "q", "b", [str(number) for number in range(1001)])
-    assert queue("batch", "cancel", "b").text == "OK\n"
+    parts = [{"QUEUE": "q", "JOB": item["job"]} for item in api.all_items("q")]
+    assert table(queue("batch", "parts", "b", "--limit=2000")) == parts
+    run = queue("batch", "cancel", "b")
+    assert (run.text, run.error) == ("OK\n", "")
     batches.final_job(api)
     waiting, ended = table(queue("batch", "list"))
     assert (waiting["STATE"], waiting["ENDED"], waiting["THEN"]) == ("filling", "-", "reports")
@@ -104,6 +107,21 @@ def test_a_cancel_is_listed_with_its_failures_in_pages(queue, api):
         len({row["VALUE"] for row in table(queue("batch", "failures", "b", "--limit=2000"))})
         == 1001
     )
+
+
+def test_a_cancel_after_the_end_gets_a_note(insic, queue, api):
+    batches.begin(api, "b", seal_after=0.001)
+    batches.final_job(api)
+    calls = json.dumps([batches.step("cancel", "b")])
+    for run in queue("batch", "cancel", "b"), insic("transaction", calls):
+        assert (run.status, run.text) == (0, "OK\n") and "it was not cancelled" in run.error
+
+
+def test_a_cluster_of_1_0_cancels_without_a_note_and_lists_no_parts(insic):
+    with FakeServer(answer(index=7), level=10) as server:
+        assert "UPGRADE_PENDING" in insic.at(server, "queue", "batch", "parts", "b").error
+        run = insic.at(server, "queue", "batch", "cancel", "b")
+    assert (run.status, run.text, run.error) == (0, "OK\n", "")
 
 
 def test_a_transaction_fills_a_batch_and_refuses_a_malformed_field(insic, queue, api):

@@ -259,6 +259,7 @@ COMMANDS = {
     "queue purge": "queue purge <key>",
     "queue pause": "queue pause <key> [--for 30s]",
     "queue batch new": "queue batch new <key> <then> [--seal-after 1h] [--follow-up]",
+    "queue batch parts": "queue batch parts <key> [--limit 100]",
     "queue batch failures": "queue batch failures <key> [--limit 100]",
     "queue resume": "queue resume <key>",
     "work": "work <queue> [--jobs 1] [--job-timeout 5m] [--burst] [--newline] -- <command>...",
@@ -324,7 +325,7 @@ def test_help_of_half_a_command(insic):
 def test_a_group_of_two_words_shows_only_its_commands(insic):
     usage = insic("help", "queue", "batch").text
     assert usage == insic("queue", "batch", "--help").text
-    assert usage.count("\n") == usage.count(" insic queue batch ") == 7
+    assert usage.count("\n") == usage.count(" insic queue batch ") == 8
     for words in [], ["sael", "b"]:
         run = insic("queue", "batch", *words)
         assert (run.status, run.error) == (2, f"Error: 'queue batch' needs a subcommand\n{usage}")
