@@ -115,7 +115,22 @@ func (b *JobBatch) Cancel(ctx context.Context) error {
 	return err
 }
 
-// Delete removes the batch, if it exists. Open parts run on, and no final job follows them.
+// TryCancel is like [JobBatch.Cancel], but reports whether the batch is now cancelled. If not, it had
+// ended, and nothing has changed. While a node runs 1.0.0, the cancel works, but known is false.
+func (b *JobBatch) TryCancel(ctx context.Context) (cancelled, known bool, err error) {
+	commit, err := b.client.Tx().BatchCancel(b).Commit(ctx)
+	if err != nil {
+		return false, false, err
+	}
+	var result struct{ Cancelled *bool }
+	if err = unmarshal(commit.Results[0], &result); err != nil || result.Cancelled == nil {
+		return false, false, err
+	}
+	return *result.Cancelled, true, nil
+}
+
+// Delete removes the batch, if it exists. Open parts run on, unless it was cancelled. No final job
+// follows them.
 func (b *JobBatch) Delete(ctx context.Context) error {
 	_, err := b.client.Tx().BatchDelete(b).Commit(ctx)
 	return err
@@ -210,6 +225,19 @@ func (b *JobBatch) Progress(ctx context.Context) (progress BatchProgress, err er
 // Batches yields the batches whose names begin with prefix. An error is the last item.
 func (c *Client) Batches(ctx context.Context, prefix string) iter.Seq2[BatchProgress, error] {
 	return pagesAt[BatchProgress](ctx, c, needsBatches, "/queue/batch/list", url.Values{"prefix": {prefix}})
+}
+
+// A BatchPart is an open part. [Queue.Item] shows its job.
+type BatchPart struct {
+	Queue string
+	ID    string `json:"job"`
+}
+
+// Parts yields the parts that are still open. An error is the last item: [ErrNotFound] if the batch
+// does not exist.
+func (b *JobBatch) Parts(ctx context.Context) iter.Seq2[BatchPart, error] {
+	needs := requirement{level11, "listing the parts of a batch"}
+	return pagesAt[BatchPart](ctx, b.client, needs, "/queue/batch/parts", url.Values{"key": {b.name}})
 }
 
 // A BatchFailure is a part that has failed.

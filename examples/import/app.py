@@ -134,7 +134,7 @@ async def progress(import_id: ImportId) -> dict[str, Any]:
 
 @app.post("/imports/{import_id}/stop")
 async def stop(import_id: ImportId) -> None:
-    try:
-        await db.batch(import_id).cancel()
-    except insi.NotFound:
-        raise HTTPException(409, "This import is not running.") from None
+    with contextlib.suppress(insi.NotFound):
+        if await db.batch(import_id).cancel() is not False:
+            return
+    raise HTTPException(409, "This import is not running.")

@@ -26,6 +26,12 @@ export interface BatchProgress {
   failed: number;
 }
 
+/** An open part. `queue.item` shows its job. */
+export interface BatchPart {
+  queue: string;
+  id: string;
+}
+
 /** A part that has failed. It has the first 1024 bytes of its value; 64 if purged or cancelled. */
 export class BatchFailure extends Payload {
   readonly id: string;
@@ -44,6 +50,10 @@ export class BatchFailure extends Payload {
 }
 
 type BatchBody = Omit<BatchProgress, "name" | "finalQueue"> & { key: string; then?: string };
+interface PartBody {
+  queue: string;
+  job: string;
+}
 interface FailureBody {
   job: string;
   value: string;
@@ -179,7 +189,19 @@ export class JobBatch {
     await this.#tx().batchCancel(this).commit(options);
   }
 
-  /** Deletes the batch, if it exists. Open parts run on, and no final job follows them. */
+  /**
+   * Like `cancel`, but resolves to whether the batch is now cancelled. If not, it had ended, and
+   * nothing has changed. While a node runs 1.0.0, that is unknown, and the result is undefined.
+   */
+  async tryCancel(options?: CallOptions): Promise<boolean | undefined> {
+    const { results } = await this.#tx().batchCancel(this).commit(options);
+    return (results[0] as { cancelled?: boolean }).cancelled;
+  }
+
+  /**
+   * Deletes the batch, if it exists. Open parts run on, unless it was cancelled. No final job
+   * follows them.
+   */
   async delete(options?: CallOptions): Promise<void> {
     await this.#tx().batchDelete(this).commit(options);
   }
@@ -189,6 +211,15 @@ export class JobBatch {
     await this.#transport.needLevel(...BATCHES, options);
     const read = this.#transport.read<BatchBody>("/queue/batch/get", { key: this.name }, options);
     return read.then(progressOf, ifMissing);
+  }
+
+  /** The parts that are still open. Throws NotFound if the batch does not exist. */
+  async *parts(options?: CallOptions): AsyncGenerator<BatchPart, void> {
+    const [transport, query] = [this.#transport, { key: this.name }];
+    await transport.needLevel(11, "listing the parts of a batch", options);
+    for await (const body of transport.pages<PartBody>("/queue/batch/parts", query, options)) {
+      yield { queue: body.queue, id: body.job };
+    }
   }
 
   /** The first 10,000 parts that have failed. Throws NotFound if the batch does not exist. */
@@ -215,8 +246,10 @@ export class JobBatch {
       `async pushMany(queue, values, { ${PART_OPTIONS}, signal })`,
       "async seal({ signal })",
       "async cancel({ signal })",
+      "async tryCancel({ signal })",
       "async delete({ signal })",
       "async progress({ signal })",
+      "parts({ signal })",
       "failures({ signal })",
     ]);
   }

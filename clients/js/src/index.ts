@@ -5,7 +5,7 @@ export * from "./errors.js";
 
 export type { Admin, ApiKey, Cluster, CreateKeyOptions, Limits, Member } from "./admin.js";
 export type { Right, Token, TokenLimits, TokenOptions, Use } from "./admin.js";
-export type { BatchFailure, BatchProgress, JobBatch } from "./batch.js";
+export type { BatchFailure, BatchPart, BatchProgress, JobBatch } from "./batch.js";
 export type { BlobConditions, BlobInfo, Blobs, BlobSource, Download } from "./blobs.js";
 export type { GetOptions, PutOptions } from "./blobs.js";
 export type { Client, PublishOptions } from "./client.js";

@@ -82,6 +82,7 @@ const RELEASES = {
   8: "0.9.0",
   9: "0.10.0",
   10: "1.0.0",
+  11: "1.1.0",
 };
 
 /** What a call has that needs a level, and that level. */

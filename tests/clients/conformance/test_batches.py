@@ -75,7 +75,7 @@ def test_a_batch_from_its_beginning_to_its_deletion(db):
 
 def test_a_missing_batch(db, api):
     batch, jobs = db.open("batch", name="run"), db.open("queue", name="jobs")
-    for call in "seal", "cancel", "failures":
+    for call in "seal", "cancel", "try_cancel", "parts", "failures":
         batch.fails(f"batch.{call}", "NotFound")
     batch.fails("batch.push", "Conflict", queue=jobs, value="x")
     batch.fails("batch.push_many", "Conflict", queue=jobs, parts=["x"])
@@ -90,6 +90,37 @@ def test_a_cancel_fails_the_parts(db, in_tx):
     assert jobs("queue.length")["delayed"] == 3
     db("tx", calls=[{"op": "batch_cancel", "batch": batch}]) if in_tx else batch("batch.cancel")
     assert final("queue.pop", wait=30) and counts(batch) == ("cancelled", 0, 0, 3)
+
+
+@also_green
+def test_a_cancel_reports_whether_it_came_in_time(db, proxy):
+    batch, _, final = begin(db)
+    proxy.on(has("/queue/batch/cancel"), drop_answer)
+    assert batch("batch.try_cancel") is True
+    assert final("queue.pop", wait=30) and batch("batch.try_cancel") is True
+    late = db.open("batch", name="late")
+    late("batch.begin", then=final)
+    late("batch.seal")
+    assert final("queue.pop", wait=30) and late("batch.try_cancel") is False
+
+
+def test_the_open_parts_are_listed_until_a_cancel_and_a_delete_remove_them(db):
+    batch, jobs, _ = begin(db)
+    assert batch("batch.parts") == []
+    batch("batch.push_many", queue=jobs, parts=["x"] * 1002)
+    jobs.open("queue.pop")("job.ack")
+    parts = [{"queue": "jobs", "id": item["id"]} for item in jobs("queue.items")]
+    assert batch("batch.parts") == parts and len(parts) == 1001
+    db("tx", calls=[{"op": op, "batch": batch} for op in ("batch_cancel", "batch_delete")])
+    until(lambda: jobs("queue.length")["ready"] == 0, "no part is left", PATIENCE, 0.05)
+
+
+def test_at_level_10_the_outcome_of_a_cancel_is_unknown_and_parts_are_refused(connect, proxy):
+    proxy.change_answer = at_level(10)
+    proxy.always(has("/queue/batch/cancel"), reply(answer(index=7, results=[{}])))
+    assert connect().open("batch", name="run")("batch.try_cancel") is None
+    batch = connect(timeout=0.5).open("batch", name="run")
+    assert "1.1.0 on all nodes" in batch.fails("batch.parts", *TOO_OLD).message
 
 
 def test_a_batch_without_a_seal_is_abandoned(db):

@@ -220,6 +220,7 @@ SHOWN = {
     "Item": (*ITEM, "priority", "order_key", "consumer", "headers", "batch"),
     "JobBatch": ("name",),
     "BatchProgress": ("name", "then", "state", "ended", "open", "succeeded", "failed"),
+    "BatchPart": ("queue", "id"),
     "BatchFailure": ("id", "value", "size", "error"),
     "LockInfo": ("key", "holders", "waiting"),
     "Holder": ("owner", "fence", "ttl"),
@@ -358,6 +359,8 @@ async def perform(request, on, op, arguments):
             return on.headers
         case "job.batch":
             return on.batch
+        case "batch.try_cancel":
+            return await done(on.cancel())
         case "batch.push_many":
             parts = iter(arguments.pop("parts"))
             values = as_stream(parts) if IS_ASYNC else parts
@@ -392,7 +395,7 @@ async def perform(request, on, op, arguments):
                 on = getattr(on, group)
             async with own_deadline(arguments.pop("deadline", None)):
                 result = await done(getattr(on, name)(**arguments))
-            if name in ("list", "items", "queues", "locks", "batches", "failures"):
+            if name in ("list", "items", "queues", "locks", "batches", "parts", "failures"):
                 return [item async for item in each(result)]
             return str(result) if group == "counter" or op == "cache.add" else result
 

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from ._admin import ApiKey, Token
 from ._blobs import BlobInfo
-from ._jobs.batch import BatchFailure, BatchProgress
+from ._jobs.batch import BatchFailure, BatchPart, BatchProgress
 from ._streams import Batch, Deleted, Event, Gap
 from ._sync import (
     Admin,
@@ -102,6 +102,7 @@ __all__ = [
     "BadResponse",
     "Batch",
     "BatchFailure",
+    "BatchPart",
     "BatchProgress",
     "BatchTooLarge",
     "BlobInfo",

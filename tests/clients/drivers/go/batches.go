@@ -14,11 +14,21 @@ func (r request) batch(batch *insi.JobBatch, op string) (any, error) {
 		return nil, batch.Seal(r.ctx)
 	case "cancel":
 		return nil, batch.Cancel(r.ctx)
+	case "try_cancel":
+		cancelled, isKnown, err := batch.TryCancel(r.ctx)
+		if !isKnown {
+			return nil, err
+		}
+		return cancelled, err
 	case "delete":
 		return nil, batch.Delete(r.ctx)
 	case "progress":
 		progress, err := batch.Progress(r.ctx)
 		return found(showProgress(progress), nil, err)
+	case "parts":
+		return collect(batch.Parts(r.ctx), func(part insi.BatchPart) any {
+			return object{"queue": part.Queue, "id": part.ID}
+		})
 	case "failures":
 		return collect(batch.Failures(r.ctx), func(part insi.BatchFailure) any {
 			return object{"id": part.ID, "value": value(part.Value), "size": part.Size, "error": part.Error}

@@ -33,6 +33,14 @@ class BatchProgress:
 
 
 @dataclass(frozen=True, slots=True)
+class BatchPart:
+    """An open part. `Queue.item` shows its job."""
+
+    queue: str
+    id: str
+
+
+@dataclass(frozen=True, slots=True)
 class BatchFailure(HasValue):
     """A part that has failed."""
 
@@ -165,12 +173,20 @@ class JobBatch:
         """Lets the batch end after its last part. Until then, parts can still add parts."""
         await self._commit(self._tx().batch_seal(self))
 
-    async def cancel(self) -> None:
-        """Removes the open parts, which count as failed. The final job follows."""
-        await self._commit(self._tx().batch_cancel(self))
+    async def cancel(self) -> bool | None:
+        """Removes the open parts, which count as failed. The final job follows.
+
+        Returns whether the batch is now cancelled. If not, it had ended, and nothing has changed.
+        While a node runs 1.0.0, that is unknown, and the result is None.
+        """
+        result: dict[str, bool] = await self._commit(self._tx().batch_cancel(self))
+        return result.get("cancelled")
 
     async def delete(self) -> None:
-        """Deletes the batch, if it exists. Open parts run on, and no final job follows them."""
+        """Deletes the batch, if it exists.
+
+        Open parts run on, unless it was cancelled. No final job follows them.
+        """
         await self._commit(self._tx().batch_delete(self))
 
     async def progress(self) -> BatchProgress | None:
@@ -179,6 +195,12 @@ class JobBatch:
         with contextlib.suppress(errors.NotFound):
             return _read_progress(await self._session.read("/queue/batch/get", key=self.name))
         return None
+
+    async def parts(self) -> AsyncIterator[BatchPart]:
+        """The parts that are still open. Raises NotFound if the batch does not exist."""
+        await self._session.need_level(11, "listing the parts of a batch")
+        async for part in self._session.pages("/queue/batch/parts", key=self.name):
+            yield BatchPart(part["queue"], part["job"])
 
     async def failures(self) -> AsyncIterator[BatchFailure]:
         """The first 10,000 parts that have failed. Raises NotFound if the batch does not exist."""

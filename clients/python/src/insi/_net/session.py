@@ -56,7 +56,7 @@ _CONNECTIONS = 100  # for short calls, and as many for uploads
 _WARY_CALLS = 10
 _LONGEST_LEVEL_WAIT = 2.0  # seconds
 # By level.
-_RELEASES = {level: f"0.{level + 1}.0" for level in range(3, 10)} | {10: "1.0.0"}
+_RELEASES = {level: f"0.{level + 1}.0" for level in range(3, 10)} | {10: "1.0.0", 11: "1.1.0"}
 
 
 def backoff(failures: int, first: float = 0.025, longest: float = 1.0) -> float:
