@@ -410,6 +410,36 @@ def _(example: Example, api: Client) -> None:
     assert {"state": "sealed", "open": 700, "succeeded": 1}.items() <= progress.items()
 
 
+@checks("Stages, Stop, and retrying the failed parts")
+def _(example: Example, api: Client) -> None:
+    def keys_at_the_end() -> list[str]:
+        until(lambda: not api.get_path("/queue/batch/list").data, "the run has ended", 30)
+        return api.iterate("may/").data
+
+    def stop_at(queue: str, jobs: int) -> list[str]:
+        expect(api.queue_new(queue, pause_for=600), 200)
+        example.run(1)
+        until(lambda: lengths(api, queue)[0] == jobs, f"the run waits in {queue}", 30)
+        example.run(2)
+        until(lambda: lengths(api, "invoices") == (0, 0, 0), "no part is left", 30)
+        expect(api.queue_new(queue, paused=False), 200)
+        return keys_at_the_end()
+
+    expect(api.set("may/render/ada", "ada@example.org"), 200)
+    expect(api.set("may/render/bob", "bob"), 200)
+    example.start()
+    assert stop_at("invoices", 2) == ["may/render/ada", "may/render/bob"]
+    assert stop_at("ends", 1) == ["may/mail/ada", "may/render/bob"]  # between the stages
+    assert example.printed(1) == ["render ada"]
+
+    expect(api.set("may/render/bob", "bob@example.org"), 200)
+    example.run(1)
+    assert keys_at_the_end() == []
+    assert expect(api.queue_move("invoices.dead"), 200).json["moved"] == 1
+    until(lambda: lengths(api, "invoices") == (0, 0, 0), "the dead letter is skipped", 30)
+    assert example.printed(4) == ["render ada", "render bob", "mail ada", "mail bob"]
+
+
 @checks("Reporting progress")
 def _(example: Example, api: Client) -> None:
     example.start()
