@@ -8,7 +8,7 @@ ARG BASE=docker.io/library/debian:12-slim
 FROM $BASE AS build
 WORKDIR /src
 COPY Makefile ./
-COPY packaging/deps.sh packaging/h2o.sh packaging/
+COPY packaging/deps.sh packaging/source.sh packaging/
 RUN apt-get update && apt-get upgrade --yes && \
     packaging/deps.sh install make busybox ca-certificates && make deps-build
 COPY . .

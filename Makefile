@@ -43,23 +43,34 @@ PKG_CONFIG ?= pkg-config
 pkg   = $(shell $(PKG_CONFIG) $(1) 2>/dev/null)
 libs  = $(call pkg,--libs $(1))
 MSGPACK   := $(if $(call pkg,--modversion msgpack),msgpack,msgpack-c)
-LIBRARIES := libssl libcrypto yaml-0.1 libisal lmdb $(MSGPACK) jansson libcurl libnghttp2
+LIBRARIES := libssl libcrypto yaml-0.1 libisal $(MSGPACK) jansson libcurl libnghttp2
 
-# h2o is the system's if that is release 2.2.5, whose library calls itself 0.13.5. Otherwise it is
-# built here and linked statically.
+# If the system lacks the right release of these two, they are built here and linked statically.
+BUILT_IN :=
+# h2o must be 2.2.5, whose library calls itself 0.13.5.
 ifeq ($(H2O_SRC)$(call pkg,--modversion libh2o-evloop),0.13.5)
 LIBRARIES += libh2o-evloop
 else
-H2O       := $(BUILD)/h2o
-H2O_READY := $(H2O)/unpacked
-LIB_H2O   := $(H2O)/libh2o-evloop.a
+BUILT_IN += h2o
+H2O      := $(BUILD)/h2o/source
+LIB_H2O  := $(BUILD)/h2o/libh2o.a
 endif
-INCLUDES := $(patsubst -I%,-isystem %,$(call pkg,--cflags-only-I $(LIBRARIES)) \
-	$(call pkg,--cflags-only-I criterion) $(if $(H2O),-I$(H2O)/source/include))
+# LMDB must be 0.9, because snapshots and backups have its format.
+ifeq ($(LMDB_SRC)$(filter-out 0.9%,$(call pkg,--modversion lmdb)),)
+LIBRARIES += lmdb
+else
+BUILT_IN += lmdb
+LMDB     := $(BUILD)/lmdb/source/libraries/liblmdb
+LIB_LMDB := $(BUILD)/lmdb/liblmdb.a
+DEPS_BUILD += patch xz-utils
+endif
+UNPACKED := $(BUILT_IN:%=$(BUILD)/%/unpacked)
+INCLUDES := $(patsubst -I%,-isystem %,$(if $(LIB_H2O),-I$(H2O)/include) $(if $(LIB_LMDB),-I$(LMDB)) \
+	$(call pkg,--cflags-only-I $(LIBRARIES)) $(call pkg,--cflags-only-I criterion))
 
 # What packaging/deps.sh looks for on any system. NNG and wslay have no files for pkg-config.
 NEEDS_BUILD := $(firstword $(CC)) $(firstword $(PKG_CONFIG)) $(LIBRARIES:%=%.pc) nng/nng.h \
-	wslay/wslay.h $(if $(H2O),patch xz)
+	wslay/wslay.h $(if $(BUILT_IN),patch xz)
 NEEDS_TEST  := criterion.pc pytest.py xdist.py pytest_timeout.py yaml.py websockets.py curl \
 	openssl mdb_stat
 
@@ -127,7 +138,7 @@ SYS_BASE    := $(call libs,yaml-0.1 libcrypto libisal) -lpthread
 SYS_INSID   := $(SYS_SSL) $(SYS_BASE)
 SYS_INSIC   := $(call libs,libcurl) $(SYS_JSON) $(SYS_BASE)
 SYS_LINK    := -lnng $(call libs,$(MSGPACK)) $(SYS_BASE)
-SYS_STATE   := $(call libs,lmdb) $(SYS_LINK)
+SYS_STATE   := $(or $(LIB_LMDB),$(call libs,lmdb)) $(SYS_LINK)
 SYS_RAFT    := $(SYS_SSL) $(SYS_STATE)
 SYS_GATEWAY := $(or $(LIB_H2O),$(call libs,libh2o-evloop)) $(call libs,libnghttp2) $(SYS_SSL) \
 	-lwslay -lm $(SYS_STATE)
@@ -164,6 +175,7 @@ help-all:
 ##                    BUILD=folder  SAN=1 (AddressSanitizer, UBSan)  V=1 (print commands)
 ##                    CC=  CPPFLAGS=  CFLAGS=  LDFLAGS=  PKG_CONFIG=  WERROR=1 (warnings are errors)
 ##                    H2O_SRC=folder (h2o's source, where the system has no h2o and apt no mirror)
+##                    LMDB_SRC=folder (the same for LMDB 0.9, where the system has only 1.x)
 ##                    CC_FOR_BUILD=cc (this machine's compiler, if CC is for another processor)
 ## make deps          install what is missing with apt-get (as root; else says what is missing)
 ## make deps-build    the same, only for what building needs
@@ -199,7 +211,7 @@ stamp = @mkdir -p $(@D); echo $(quoted) | cmp -s - $@ || echo $(quoted) >$@
 $(BUILD)/needs.ok: Makefile
 	$(call check_needs,$(NEEDS_BUILD))
 	@mkdir -p $(@D) && touch $@
-$(BUILD)/flags: FORCE | $(BUILD)/needs.ok $(H2O_READY)
+$(BUILD)/flags: FORCE | $(BUILD)/needs.ok $(UNPACKED)
 	$(call stamp,$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL))
 $(BUILD)/sources: FORCE
 	$(call stamp,$(LDFLAGS_ALL) $(SOURCES))
@@ -214,32 +226,38 @@ $(OPENAPI_JSON): procs/gateway/api/openapi.yaml $(BUILD)/openapi/convert
 	$(call say,JSON,$@)
 	$(Q)$(BUILD)/openapi/convert <$< >$@
 
-$(BUILD)/obj/%.o: %.c $(BUILD)/flags $(H2O_READY)
+$(BUILD)/obj/%.o: %.c $(BUILD)/flags $(UNPACKED)
 	@mkdir -p $(@D)
 	$(call say,CC,$<)
 	$(Q)$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) -MMD -MP -c -o $@ $<
 
-# h2o's own files are known only after unpacking, so a second make builds them.
-ifdef H2O
-H2O_FILES := $(wildcard $(addprefix $(H2O)/source/,deps/cloexec/cloexec.c deps/libgkc/gkc.c \
+# built_in(library, the variable that may name its source, its C files, its folders with headers)
+# The files are known only after unpacking, so a second make builds them.
+define built_in
+$(BUILD)/$(1)/given: FORCE
+	$$(call stamp,$$($(2)))
+$(BUILD)/$(1)/unpacked: packaging/source.sh $(if $($(2)),$(BUILD)/$(1)/given) | $(BUILD)/needs.ok
+	$$(call say,UNPACK,$(1))
+	$$(Q)packaging/source.sh $(1) $$(@D)/source $$(call quoted,$$($(2))) && touch $$@
+$(BUILD)/$(1)/lib$(1).a: $(BUILD)/$(1)/unpacked $(BUILD)/flags Makefile
+	+$$(Q)$$(MAKE) --no-print-directory $(1)-library
+.PHONY: $(1)-library
+$(1)-library: $(3:.c=.o)
+	$$(call say,AR,$(BUILD)/$(1)/lib$(1).a)
+	$$(Q)rm -f $(BUILD)/$(1)/lib$(1).a && $$(AR) rcsD $(BUILD)/$(1)/lib$(1).a $$^
+$(3:.c=.o): %.o: %.c $(BUILD)/flags
+	$$(call say,CC,$$<)
+	$$(Q)$$(CC) $$(CPPFLAGS_ALL) $(4:%=-I%) $$(OPT) $$(HARD) -w $$(CFLAGS) -c -o $$@ $$<
+endef
+ifdef LIB_H2O
+H2O_FILES := $(wildcard $(addprefix $(H2O)/,deps/cloexec/cloexec.c deps/libgkc/gkc.c \
 	deps/picohttpparser/picohttpparser.c lib/http1.c lib/tunnel.c lib/common/*.c lib/core/*.c \
 	lib/http2/*.c lib/handler/chunked.c lib/handler/headers_util.c lib/handler/mimemap.c \
 	$(patsubst %,deps/libyrmcds/%.c,close connect recv send send_text socket strerror text_mode)))
-$(H2O)/given: FORCE
-	$(call stamp,$(H2O_SRC))
-$(H2O_READY): packaging/h2o.sh $(if $(H2O_SRC),$(H2O)/given) | $(BUILD)/needs.ok
-	$(call say,UNPACK,h2o)
-	$(Q)packaging/h2o.sh $(H2O)/source $(call quoted,$(H2O_SRC)) && touch $@
-$(LIB_H2O): $(H2O_READY) $(BUILD)/flags Makefile
-	+$(Q)$(MAKE) --no-print-directory h2o-library
-.PHONY: h2o-library
-h2o-library: $(H2O_FILES:.c=.o)
-	$(call say,AR,$(LIB_H2O))
-	$(Q)rm -f $(LIB_H2O) && $(AR) rcsD $(LIB_H2O) $^
-$(H2O_FILES:.c=.o): %.o: %.c $(BUILD)/flags
-	$(call say,CC,$<)
-	$(Q)$(CC) $(CPPFLAGS_ALL) $(addprefix -I,$(wildcard $(H2O)/source/deps/*)) $(OPT) $(HARD) -w \
-	    $(CFLAGS) -c -o $@ $<
+$(eval $(call built_in,h2o,H2O_SRC,$(H2O_FILES),$(wildcard $(H2O)/deps/*)))
+endif
+ifdef LIB_LMDB
+$(eval $(call built_in,lmdb,LMDB_SRC,$(LMDB)/mdb.c $(LMDB)/midl.c))
 endif
 
 # library(target, sources)
@@ -258,7 +276,7 @@ $(eval $(call library,$(LIB_CORE),$(CORE_SRC)))
 
 # program(target, sources, our libraries, the system's)
 define program
-$(1): $$(call obj,$(2)) $(3) $(filter $(LIB_H2O),$(4)) $(RECIPES) $(BUILD)/sources
+$(1): $$(call obj,$(2)) $(3) $(filter $(LIB_H2O) $(LIB_LMDB),$(4)) $(RECIPES) $(BUILD)/sources
 	@mkdir -p $$(@D)
 	$$(call say,LD,$$@)
 	$$(Q)$$(CC) $$(CFLAGS_ALL) $$(LDFLAGS_ALL) -o $$@ $$(filter %.o,$$^) $(3) $(4)

@@ -3,7 +3,7 @@
 .PHONY: image test-containers deps-image deps-containers deps-kubernetes
 
 IMAGE := $(BUILD)/insi-image.tar
-IMAGE_SOURCES := Containerfile .dockerignore Makefile packaging/deps.sh packaging/h2o.sh \
+IMAGE_SOURCES := Containerfile .dockerignore Makefile packaging/deps.sh packaging/source.sh \
 	$(shell find base insic insid-supervisor ipc procs shm packaging/image packaging/*.c)
 
 deps-image:

@@ -30,7 +30,8 @@ install: all
 	install -m 0644 README.md CHANGELOG.md CONTRIBUTING.md RELEASES cluster.yaml.example $(DOC)
 	find docs examples clients/*/README.md '(' $(NOT_INSTALLED) ')' -prune -o \
 	    -type f -exec install -D -m 0644 {} $(DOC)/{} ';'
-	$(if $(H2O),install -m 0644 $(H2O)/source/copyright $(DOC)/h2o-copyright)
+	for name in $(BUILT_IN); do \
+	    install -m 0644 $(BUILD)/$$name/source/copyright $(DOC)/$$name-copyright || exit; done
 	install -m 0644 monitoring/* $(DOC)/monitoring
 	sed -i 's|file:///usr/|file://$(PREFIX)/|' $(DOC)/monitoring/alerts.yml
 	for unit in $(SERVICES); do \

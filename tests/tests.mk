@@ -110,7 +110,7 @@ $(BUILD)/tests/insid: $(BUILD)/insid
 	@mkdir -p $(@D)
 	$(Q)ln -f $< $@
 # Libraries that tests preload into workers.
-PRELOADS := $(patsubst %,$(BUILD)/tests/%.so,turns slow_sync bad_reads pause_at)
+PRELOADS := $(patsubst %,$(BUILD)/tests/%.so,turns slow_sync bad_reads pause_at lmdb_1)
 $(PRELOADS): $(BUILD)/tests/%.so: tests/fake/%.c $(BUILD)/flags
 	@mkdir -p $(@D)
 	$(call say,LD,$@)

@@ -28,8 +28,10 @@ for package in busybox ca-certificates $packages; do
     dpkg-query --status "$package" >"$root/var/lib/dpkg/status.d/$package"
     install -D -m 0644 "/usr/share/doc/$package/copyright" "$root/usr/share/doc/$package/copyright"
 done
-[ ! -d "$build/h2o" ] ||
-    install -D -m 0644 "$build/h2o/source/copyright" "$root/usr/share/doc/h2o/copyright"
+for name in h2o lmdb; do
+    [ ! -d "$build/$name" ] ||
+        install -D -m 0644 "$build/$name/source/copyright" "$root/usr/share/doc/$name/copyright"
+done
 
 printf '%s\n' root:x:0:0::/:/bin/sh insi:x:65532:65532::/var/lib/insi:/bin/sh >"$root/etc/passwd"
 printf '%s\n' root:x:0: insi:x:65532: >"$root/etc/group"

@@ -23,6 +23,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <lmdb.h>
+
 #include "base/ballast.h"
 #include "base/bytes.h"
 #include "base/check.h"
@@ -240,6 +242,21 @@ static void process_load_config(struct process *process)
     process_init_log(process, process->config.logging.level, process->config.logging.format);
 }
 
+/* Snapshots and backups are LMDB's files. Another major version would take them all for damaged,
+ * and the node would set them aside. */
+static void process_check_lmdb(struct process *process)
+{
+    _Static_assert(MDB_VERSION_MAJOR == 0, "INSI needs LMDB 0.9: see docs/operations/install.md");
+    int major;
+    const char *version = mdb_version(&major, NULL, NULL);
+    if (major == MDB_VERSION_MAJOR)
+        return;
+    LOG_ERROR("lmdb_unsupported", LOG_STR("found", version),
+              LOG_STR("reason", "INSI needs LMDB 0.9, and has not changed the data; build INSI "
+                                "again on this system, or use its tarball"));
+    process_exit(process, PROC_EXIT_STOP_NODE);
+}
+
 /* After an installation, an insid that still runs starts workers of the new release. Other faults
  * of the board are reported by the worker that opens it for its work. */
 static void process_check_release(struct process *process)
@@ -287,6 +304,7 @@ void process_start(struct process *process, enum proc proc, int argc, char **arg
     process_keep_descriptors(process);
     process_open_signals(process);
     process_load_config(process);
+    process_check_lmdb(process);
     if (!process->founding.prepares) /* otherwise a board is that of another run */
         process_check_release(process);
     process_confine(process);

@@ -5,10 +5,13 @@ import os
 import re
 import shutil
 import subprocess
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 
-from harness import binaries
+from harness import binaries, disk, restoring
+from harness.client import expect
 
 ARCHIVES = ["h2o_2.2.5+dfsg2.orig.tar.xz", "h2o_2.2.5+dfsg2-7.debian.tar.xz"]
 TOOLS = "make sh nproc awk sed grep find mkdir mktemp printf rm touch cmp cat sha256sum gcc as"
@@ -19,13 +22,14 @@ def make(tmp_path):
     """make on a machine without apt, where pkg-config finds all libraries except those given."""
     tools = tmp_path / "bin"
     tools.mkdir()
-    for name in [*TOOLS.split(), "dirname", "patch", "xz"]:
+    for name in [*TOOLS.split(), "dirname", "patch", "xz", "cp", "chmod", "ar"]:
         (tools / name).symlink_to(shutil.which(name, path=os.defpath) or "/bin/false")
 
-    def run(*arguments, without=("libh2o-evloop",)):
+    def run(*arguments, without=("libh2o-evloop",), lmdb="0.9.24"):
         hidden = "|".join(f"*{name}*" for name in without)
         (tools / "pkg-config").write_text(
             f'#!/bin/sh\ncase "$*" in {hidden}) exit 1;; esac\n'
+            f'[ "$*" != "--modversion lmdb" ] || {{ echo {lmdb}; exit; }}\n'
             f'exec {shutil.which("pkg-config")} "$@"\n'
         )
         (tools / "pkg-config").chmod(0o755)
@@ -79,6 +83,54 @@ def test_archives_of_h2o_must_be_the_expected_ones(make, tmp_path):
     assert not (tmp_path / "build/h2o/source").exists()
 
 
+def test_beside_lmdb_1_release_0_9_is_built_in(make, tmp_path):
+    unpacked, library = (f"{tmp_path}/build/lmdb/{name}" for name in ("unpacked", "liblmdb.a"))
+    assert "No rule" in make(unpacked).stderr
+    errors = make(unpacked, lmdb="1.0.2").stderr
+    assert all(text in errors for text in ["needs LMDB 0.9", ".orig.tar.gz", "LMDB_SRC="]), errors
+
+    source = tmp_path / "given/libraries/liblmdb"
+    source.mkdir(parents=True)
+    (source / "lmdb.h").write_text("int from_the_given_header;")
+    for name in "mdb.c", "midl.c", "LICENSE":
+        (source / name).write_text("#include <lmdb.h>")
+    show = "--eval=show: ; $(info $(SYS_STATE))", "show"
+    run = make(library, *show, f"LMDB_SRC={tmp_path}/given", f"UNPACKED={unpacked}", lmdb="1.0.2")
+    assert run.returncode == 0, run.stderr
+    assert b"from_the_given_header" in Path(library).read_bytes()
+    assert f"{library} -lnng" in run.stdout and "-llmdb" not in run.stdout
+
+
+@pytest.mark.skipif(Path(binaries.BUILD, "lmdb").exists(), reason="LMDB is built in")
+@pytest.mark.skipif(binaries.sanitized(), reason="preloads a library")
+def test_with_lmdb_1_nothing_starts_and_no_data_changes(node, monkeypatch):
+    def contents():
+        return {path: path.stat().st_ctime_ns for path in Path(node.data).glob("*/**/*")}
+
+    def refuse(*options):
+        with monkeypatch.context() as patch:
+            patch.setenv(*disk.preload("lmdb_1").popitem())
+            run = restoring.run_insid(node, *options, stdin=backup)
+        assert run.returncode == 1, run.stderr
+        assert b"needs LMDB 0.9" in run.stderr and b"LMDB 1.0.0" in run.stderr
+
+    with closing(node.root()) as root:
+        expect(root.set("order", "paid"), 200)
+    backup = restoring.back_up(node)
+    node.stop()
+    before = contents()
+    assert any(path.suffix == ".mdb" for path in before)
+    for options in [], ["--diagnose"], ["--resolve", "start-empty"], ["--found-anew"]:
+        refuse(*options)
+        assert contents() == before
+    with closing(node.start().root()) as root:
+        assert root.get("order").data == "paid"
+    node.stop()
+    shutil.rmtree(node.data)
+    refuse("--restore", "-", "--exit")
+    assert not os.path.exists(node.data)
+
+
 def test_no_program_needs_more_than_glibc_2_34():
     programs = [binaries.INSID, binaries.INSIC, *glob.glob(f"{binaries.BUILD}/libexec/*")]
     symbols = subprocess.check_output(["nm", "-D", *programs], text=True)
@@ -90,5 +142,5 @@ def test_no_program_needs_more_than_glibc_2_34():
 def test_warnings_are_errors_only_on_request(make, tmp_path):
     flags = tmp_path / "build/flags"
     for arguments, is_strict in [((), False), (("WERROR=1",), True)]:
-        assert make(str(flags), "H2O_READY=", *arguments).returncode == 0
+        assert make(str(flags), "UNPACKED=", *arguments).returncode == 0
         assert ("-Werror" in flags.read_text().split()) == is_strict
