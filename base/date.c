@@ -83,6 +83,20 @@ static bool date_take_time(const char **at, struct date *date)
     return digits > 0;
 }
 
+/* " AM" or " PM", if one follows. Returns false if the hour does not go with it. */
+static bool date_take_half_of_day(const char **at, int *hour)
+{
+    date_skip_spaces(at);
+    const bool is_pm = strncasecmp(*at, "PM", 2) == 0;
+    if ((!is_pm && strncasecmp(*at, "AM", 2) != 0) || isalpha((unsigned char)(*at)[2]))
+        return true;
+    if (*hour < 1 || *hour > 12)
+        return false;
+    *hour = *hour % 12 + (is_pm ? 12 : 0);
+    *at += 2;
+    return true;
+}
+
 /* "+01", "+0100" or "+01:00" */
 static int date_take_offset(const char **at, int *out_minutes)
 {
@@ -122,7 +136,8 @@ static int date_take_zone(const char **at, int *out_minutes)
             return 0;
         }
     }
-    return E_CONFLICT;
+    /* Only a year follows a zone. A word such as "p.m." is none, and no offset can replace it. */
+    return (*at)[len + strspn(*at + len, " " DATE_DIGITS)] == '\0' ? E_CONFLICT : E_INVALID;
 }
 
 /* git writes the year before the zone, and date(1) after it. */
@@ -153,7 +168,8 @@ int date_parse(const char *text, uint64_t *out_ms)
     struct date date = {0};
     const char *at = text;
     date_skip_spaces(&at);
-    if (!date_take_day(&at, &date.tm) || !date_take_time(&at, &date))
+    if (!date_take_day(&at, &date.tm) || !date_take_time(&at, &date) ||
+        !date_take_half_of_day(&at, &date.tm.tm_hour))
         return E_INVALID;
     date_take_late_year(&at, &date.tm);
     const int error = date_take_zone(&at, &date.ahead_minutes);

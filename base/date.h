@@ -8,6 +8,7 @@
  *     Sun Jan 31 10:30:00 2027 +0100    git log
  *     Sun, 31 Jan 2027 10:30:00 +0100   git log --date=rfc, date -R
  *     Sun Jan 31 09:30:00 UTC 2027      date
+ *     Sun Jan 31 09:30:00 AM UTC 2027   date, in the locale en_US
  *
  * The result never depends on this machine's zone or clock.
  */

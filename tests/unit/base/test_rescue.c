@@ -49,13 +49,26 @@ Test(rescue_point, it_is_an_index_or_a_time_with_its_zone)
 Test(rescue_point, a_time_may_be_copied_from_other_programs)
 {
     static const char *const texts[] = {
-        "2024-02-09 00:00 UTC",           "2024-02-09 00:00:00.000 UTC",         /* the console */
-        "2024-02-09T01:00:00+0100",       "2024-02-09T01:00:00.000123+01:00",    /* journalctl */
-        "Fri 2024-02-09 00:00:00 UTC",    "Fri 2024-02-09 01:00:00 CET",         /* systemctl */
-        " 2024-02-08 19:00:00-05 ",       "2024-02-09 05:30:00.000456+05:30",    /* psql */
-        "Thu Feb 8 16:00:00 2024 -0800",  "2024-02-09 05:30:00 +0530",           /* git */
-        "Fri, 9 Feb 2024 01:00:00 +0100", "Fri, 09 Feb 2024 00:00:00 GMT",       /* git, HTTP */
-        "Thu Feb  8 19:00:00 EST 2024",   "2024-02-09T00:00:00,000000001+00:00", /* date */
+        "2024-02-09 00:00 UTC",
+        "2024-02-09 00:00:00.000 UTC", /* the console */
+        "2024-02-09T01:00:00+0100",
+        "2024-02-09T01:00:00.000123+01:00", /* journalctl */
+        "Fri 2024-02-09 00:00:00 UTC",
+        "Fri 2024-02-09 01:00:00 CET", /* systemctl */
+        " 2024-02-08 19:00:00-05 ",
+        "2024-02-09 05:30:00.000456+05:30", /* psql */
+        "Thu Feb 8 16:00:00 2024 -0800",
+        "2024-02-09 05:30:00 +0530", /* git */
+        "Fri, 9 Feb 2024 01:00:00 +0100",
+        "Fri, 09 Feb 2024 00:00:00 GMT", /* git, HTTP */
+        "Thu Feb  8 19:00:00 EST 2024",
+        "2024-02-09T00:00:00,000000001+00:00", /* date */
+        "Fri Feb  9 12:00:00 AM UTC 2024",
+        "Thu 08 Feb 2024 07:00:00 PM EST", /* en_US */
+        "2024-02-09 12:00pm NZST",
+        "2024-02-09 01:00 am +01",
+        "2024-02-08T20:30:00-03:30",
+        "Thu Feb 8 23:30:00 2024 -0030",
     };
     struct rescue_point point;
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
@@ -75,6 +88,13 @@ Test(rescue_point, a_refusal_names_what_is_missing)
                                            {"2024-02-09 00:00:00 UTC+1", "such as 2027"},
                                            {"2024-02-09 00:00:00 +01000", "such as 2027"},
                                            {"Fri Feb 30 00:00:00 2024 +0000", "such as 2027"},
+                                           {"2024-02-09 02:05:00 PM", "add UTC"},
+                                           {"Fri Feb 9 02:05:00 PM CST 2024", "ambiguous"},
+                                           {"2024-02-09 02:05:00 AMT", "ambiguous"},
+                                           {"2024-02-09 02:05:00 p.m. UTC", "such as 2027"},
+                                           {"2024-02-09 02:05:00 nachm UTC", "such as 2027"},
+                                           {"2024-02-09 14:05:00 AM UTC", "such as 2027"},
+                                           {"2024-02-09 00:05:00 PM UTC", "such as 2027"},
                                            {"yesterday", "such as 2027"}};
     struct rescue_point point;
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
