@@ -2,6 +2,7 @@
 
 import datetime
 import os
+import re
 import shutil
 from contextlib import closing
 from pathlib import Path
@@ -159,5 +160,5 @@ def test_other_sources_and_points_are_refused(past, copy, target, cluster, node)
     assert "no file *.backup" in refusal()
     assert "no intact backup" in copy.verify(1)[1]
     (copy.folder / "cluster").unlink()
-    assert "cluster is missing" in refusal()
+    assert re.search("cluster is missing .*repeat the fetch", refusal())
     assert "cluster is missing" in Archive(cluster, copy.folder).catch_up(status=1)

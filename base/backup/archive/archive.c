@@ -56,6 +56,8 @@ char *archive_fault(char out[ARCHIVE_FAULT_BYTES], const struct archive *archive
 {
     char path[ARCHIVE_PATH_BYTES];
     const char *cause = error == E_IO ? log_errno_text(errno) : "";
+    if (!file && error == E_NOT_FOUND) /* a fetch writes the id last */
+        cause = " (if 'insi-offsite fetch' did not finish, repeat the fetch)";
     snprintf(out, ARCHIVE_FAULT_BYTES, "%s %s%s", archive_path(path, archive, file),
              archive_fault_words(error), cause);
     return out;
