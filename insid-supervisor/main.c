@@ -1,5 +1,6 @@
 /* main.c - insid: reads options and configuration, then runs one node or all nodes of the file. */
 #include <fcntl.h>
+#include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -404,6 +405,9 @@ int main(int argc, char **argv)
         return main_check_config(&options);
     case INSID_CTL:
         return main_run_ctl(&options);
+    case INSID_PARSE_TIME:
+        printf("%" PRIu64 "\n", options.time_ms);
+        return 0;
     case INSID_VERSION:
         printf("insid %s\n", INSI_VERSION);
         return 0;

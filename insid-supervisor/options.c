@@ -7,6 +7,7 @@
 
 #include "base/backup/rescue.h"
 #include "base/config/config.h"
+#include "base/date.h"
 #include "base/error.h"
 
 enum {
@@ -17,6 +18,7 @@ enum {
     OPTION_NEW,
     OPTION_NEW_SECRETS,
     OPTION_CHECK,
+    OPTION_PARSE_TIME,
     OPTION_VERSION,
     OPTION_FOUND,
     OPTION_FOUND_ANEW,
@@ -50,6 +52,7 @@ static const struct option options_long[] = {
     {"new-secrets", required_argument, NULL, OPTION_NEW_SECRETS},
     {"init", no_argument, NULL, OPTION_INIT},
     {"check-config", no_argument, NULL, OPTION_CHECK},
+    {"parse-time", required_argument, NULL, OPTION_PARSE_TIME},
     {"version", no_argument, NULL, OPTION_VERSION},
     {"help", no_argument, NULL, 'h'},
     {NULL, 0, NULL, 0}};
@@ -109,6 +112,7 @@ void options_print_help(void)
         "  insid --new-secrets FOLDER              write the files instance-secret and\n"
         "                                          root-prefix into FOLDER, unless they exist\n"
         "  insid --check-config [--config FILE]    check a configuration and list its errors\n"
+        "  insid --parse-time TIME                 print a TIME of --before in ms since 1970\n"
         "  insid --version\n"
         "  insid --help\n"
         "\n"
@@ -139,6 +143,15 @@ static bool options_set_mode(struct insid_options *options, bool *chosen, enum i
     options->mode = mode;
     *chosen = true;
     return first;
+}
+
+static int options_take_time(struct insid_options *options, const char *text, int argc)
+{
+    options->mode = INSID_PARSE_TIME;
+    if (argc > 3 || optind < argc || date_parse(text, &options->time_ms) != 0)
+        return options_refuse("--parse-time takes only a time with its zone, such as "
+                              "2027-01-31T10:30:00+01:00");
+    return 0;
 }
 
 static int options_finish_rescue(const struct insid_options *options)
@@ -323,6 +336,8 @@ int options_parse(struct insid_options *options, int argc, char **argv)
         case OPTION_CHECK:
             alone &= options_set_mode(options, &chosen, INSID_CHECK_CONFIG);
             break;
+        case OPTION_PARSE_TIME:
+            return options_take_time(options, optarg, argc);
         case OPTION_VERSION:
             options->mode = INSID_VERSION;
             return 0;

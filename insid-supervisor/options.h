@@ -3,6 +3,7 @@
 #define INSI_SUPERVISOR_OPTIONS_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #define OPTIONS_TRY "Try 'insid --help'."
 
@@ -13,6 +14,7 @@ enum insid_mode {
     INSID_NEW_SECRETS,  /* write files with secrets */
     INSID_CHECK_CONFIG, /* check a configuration */
     INSID_CTL,          /* send a request to a running node's supervisor */
+    INSID_PARSE_TIME,   /* print a time as a number, for insi-offsite */
     INSID_VERSION,
     INSID_HELP
 };
@@ -36,6 +38,7 @@ struct insid_options {
     char *resolves;          /* --resolve; NULL if not given */
     const char *new_config;  /* --new-cfg */
     const char *new_secrets; /* --new-secrets */
+    uint64_t time_ms;        /* --parse-time */
     const char *ctl;         /* with ctl: "status", "reload", "restart", "scrub" or "stop" */
     const char *worker;      /* with ctl restart: the worker */
 };
