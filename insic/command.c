@@ -486,11 +486,12 @@ const struct insic_command command_table[] = {
     {"undo tenant", "<scope> [--api-keys] [--except ID]... [--no-cache]", ROOT,
      "bring back a deleted tenant\n" COPY_TENANT_HELP UNDO_HELP, .run = command_undo_tenant,
      .more_flags = UNDO_FLAGS},
-    {"archive", "<dir> [--follow] [--keep 168h] [--verify]", ADMIN,
+    {"archive", "<dir> [--follow] [--keep 168h] [--copied] [--verify]", ADMIN,
      "save a backup and all later writes in a directory\n"
      "'insid --restore' restores its end, or an earlier point. --follow: keep it up to date,\n"
      "within ten seconds. --keep: how far back it has to reach. --verify: check all files, and\n"
-     "list the points that can be restored; this needs no server.",
+     "list the points that can be restored; this needs no server. --copied: report to the cluster\n"
+     "only what 'insi-offsite push' has copied, so that the alert also covers the copy.",
      .run = command_archive, .alone = "--verify"},
     {"copy keys", "<prefix> " COPY_FLAGS, ADMIN,
      "copy values, counters and blobs from a rescue node\n"

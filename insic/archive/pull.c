@@ -5,6 +5,7 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "base/backup/archive/archive_mark.h"
 #include "base/clock.h"
 #include "base/error.h"
 #include "insic/text/print.h"
@@ -13,6 +14,7 @@
 #define PULL_TIMEOUT_MS 60000 /* for a response that trickles */
 /* Only the node that was asked last keeps entries, so it gets more chances before a gap. */
 #define PULL_CUT_ROUNDS 3
+#define PULL_NEVER_COPIED_S 1 /* the earliest date that a node notes, so that the alert fires */
 
 struct pull_round { /* what the nodes that did not continue the archive have answered */
     bool is_denied, is_lower;
@@ -137,14 +139,24 @@ static bool pull_must_leave(void *arg, uint64_t silent_ms, int *out_wait_ms)
     return false;
 }
 
+/* Returns 0 if there is nothing to report. */
+static uint64_t pull_archived_s(const struct archive_pull *pull)
+{
+    const struct archive_store *store = pull->store;
+    const uint64_t synced_s = archive_store_is_whole(store) ? store->synced.date_ms / 1000 : 0;
+    if (!pull->awaits_copy)
+        return synced_s;
+    const uint64_t copied_s =
+        archive_mark_read_copied_s(store->archive.folder, clock_wall_ms() / 1000);
+    return MIN(synced_s, copied_s != 0 ? copied_s : PULL_NEVER_COPIED_S);
+}
+
 static int pull_send(const struct archive_pull *pull, struct http_answer *answer)
 {
     const struct client *client = pull->client;
-    const struct archive_store *store = pull->store;
     char query[64];
-    const uint64_t archived_s = archive_store_is_whole(store) ? store->synced.date_ms / 1000 : 0;
     snprintf(query, sizeof(query), "?from=%" PRIu64 "&archived=%" PRIu64,
-             pull_from(&store->written), archived_s);
+             pull_from(&pull->store->written), pull_archived_s(pull));
     const struct http_request request = {.target = &client->targets.list[client->first],
                                          .path = CLIENT_API "/admin/log",
                                          .query = query,

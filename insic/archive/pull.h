@@ -13,6 +13,7 @@ struct archive_pull {
     /* Set by the caller, with everything else zeroed. */
     struct client *client;
     struct archive_store *store;
+    bool awaits_copy; /* report only what has been copied off-site */
 
     struct archive_head head; /* of the last response that was accepted */
     bool was_lower;           /* the last call has seen a commit index below the archive's end */

@@ -146,14 +146,15 @@ int command_archive(struct client *client, struct arguments *arguments)
                                            .wants_prune = true},
                                 .follows = follows,
                                 .served_ms = clock_boot_ms()};
+    archiver.pull.awaits_copy = arguments_flag(arguments, "--copied") != NULL;
     if (folder[0] == '\0' || folder[0] == '-') {
         print_error("Error", "archive needs a directory, not '%s'", folder);
         return E_USAGE;
     }
     if (arguments_flag(arguments, "--verify")) {
-        if (!follows && !keep)
+        if (!follows && !keep && !archiver.pull.awaits_copy)
             return archive_verify(folder);
-        print_error("Error", "--verify cannot be combined with --follow or --keep");
+        print_error("Error", "--verify cannot be combined with --follow, --keep or --copied");
         return E_USAGE;
     }
     int error = arguments_flag_duration(arguments, "--keep", 1000, UINT64_MAX, "of at least 1s",

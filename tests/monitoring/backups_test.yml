@@ -72,5 +72,5 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#the-archive-is-behind
               summary: "The archive of INSI is 1h 2m 0s behind"
-              description: "Read the log of the archiver, and check its disk."
+              description: "Read the log of the archiver, and check its disk and its off-site copy."
       - {alertname: InsiArchiveBehind, eval_time: 51h}

@@ -1,8 +1,10 @@
 """GET /admin/log, and what `insic archive` makes of it, on one node."""
 
 import datetime
+import os
 import shutil
 import signal
+import subprocess
 import time
 from contextlib import closing
 from pathlib import Path
@@ -10,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from fake_server import NO_LEADER, Answer, FakeServer
-from harness import archives, damage, disk, rescue, restoring, wal
+from harness import archives, binaries, damage, disk, rescue, restoring, wal
 from harness.archives import Archive, numbers
 from harness.client import expect
 from harness.clocks import Clock
@@ -108,6 +110,35 @@ def test_an_idle_archive_stays_current_and_the_node_remembers_that(cluster, node
     assert reported() == last
     assert cluster.status(node)["members"][0]["archive_age_seconds"] < 60
     assert not [path for path in archive.folder.rglob("*") if path.stat().st_mode & 0o77]
+
+
+def test_with_copied_no_date_after_the_last_push_is_reported(node, archive):
+    def reported(*flags):
+        archive.catch_up(*flags)
+        return damage.counted(node, "archive_timestamp_seconds")
+
+    def after_push(date):
+        (archive.folder / ".copied").touch()
+        os.utime(archive.folder / ".copied", (date, date))
+        return reported("--copied")
+
+    now = int(time.time())
+    assert reported("--copied") == 1, "a copy that never began"
+    assert after_push(now - 3600) == now - 3600
+    assert reported() >= now - 1
+    assert after_push(now + 3600) == 1, "a clock that was wrong must not hide a stopped copy"
+    assert now - 1 <= after_push(time.time() + 50) <= time.time() + 1
+
+
+def test_insid_parses_a_time_for_scripts():
+    def parse(*words):
+        command = [binaries.INSID, "--parse-time", *words]
+        run = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+        return run.returncode, run.stdout
+
+    assert parse("2020-01-31 06:00:00.25 -03:30") == (0, "1580463000250\n")
+    assert parse("2020-01-31 06:00") == parse("4711") == (2, "")
+    assert parse("2020-01-31T06:00Z", "--host") == (2, "")
 
 
 def test_a_node_keeps_entries_until_the_archiver_has_them(node, archive):
@@ -498,6 +529,7 @@ def test_wrong_usage_and_a_wrong_token_are_reported(insic, shared, api):
     assert insic(*at, "--root", "archive", "a", "--keep", "0s").status == 2
     assert insic(*at, "--root", "archive", "-").status == 2
     assert insic("archive", "--verify", "a", "--follow").status == 2
+    assert insic("archive", "--verify", "a", "--copied").status == 2
     assert "a/cluster is missing" in insic("archive", "--verify", "a").error
     run = insic(*at, "--key", api.token, "archive", "a", "--follow")
     assert (run.status, "403" in run.error) == (1, True)

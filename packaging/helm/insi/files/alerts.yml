@@ -440,7 +440,7 @@ groups:
         annotations:
           runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#the-archive-is-behind
           summary: "The archive of INSI is {{ $value | humanizeDuration }} behind"
-          description: "Read the log of the archiver, and check its disk."
+          description: "Read the log of the archiver, and check its disk and its off-site copy."
 
       - alert: InsiCertificateExpires
         expr: >-
