@@ -19,7 +19,8 @@ insi-offsite - copy INSI's archives to an rclone remote, and back
 
 $(usage)
 
-push   uploads the new files of each archive in DIR, such as /var/lib/insi-archive
+push   uploads the new files of each archive in DIR, such as /var/lib/insi-archive,
+       and notes its success for 'insic archive --copied'
 fetch  downloads the newest backup and the writes after it, for 'insid --restore DIR';
        with --before, what a restore to that point needs
 
@@ -31,6 +32,10 @@ END
 fail() {
     echo "insi-offsite: $1" >&2
     exit 1
+}
+
+warn() {
+    echo "insi-offsite: warning: $1" >&2
 }
 
 lines() {
@@ -75,16 +80,48 @@ upload() {
     return 1
 }
 
-# A file in the archive lists what this remote has, so that no clock decides what is new.
-push_archive() {
-    folder=$1 remote=$2
+# upload_logs NAMES [FLAG...]. After a return to old disks, the remote may have other writes under
+# the same name and size. If it has no checksums, as with crypt, only a download shows that. Each
+# run meets such a difference again, so it reads only the first files.
+upload_logs() {
+    logs=$1 present=''
+    shift
+    [ -n "$logs" ] || return 0
+    features=$(rclone backend features "$remote/") || return # The slash saves a request.
+    if lines "$features" | grep -q '"Hashes": \[\]'; then
+        present=$(lines "$logs" | rclone lsf -R --files-only --files-from-raw - "$@" "$remote") ||
+            return
+    fi
+    upload "$logs" --checksum "$@" || return
+    [ -z "$present" ] || lines "$present" | sort | sed -n 1,100p |
+        rclone check --quiet --download --files-from-raw - --no-traverse --differ - \
+            "$folder" "$remote" >&2
+}
+
+# A file in the archive lists what this remote has, so that no clock decides what is new. A trial
+# with sudo must not keep the archive's owner from using it.
+lock_sent() {
     sent=$folder/.sent-$(lines "$remote" | cksum | cut -d ' ' -f 1)
+    [ ! -e "$sent" ] || [ -w "$sent" ] || rm -f "$sent"
     exec 9>>"$sent"
+    chown -h "$(stat -c %u "$folder/cluster")" "$sent" 2>/dev/null || true
     flock -n 9 || fail "an earlier push of $folder is still running"
+}
+
+# See base/backup/archive/archive_mark.h. The old mark may be root's, so a new file replaces it.
+mark_copied() {
+    mark=$(mktemp "$folder/.copied.XXXXXX") && touch -d "@$1" "$mark" &&
+        mv -f "$mark" "$folder/.copied"
+}
+
+push_archive() {
+    folder=$1 remote=$2 begun=$(date +%s)
+    lock_sent
 
     id=$(read_id "$remote")
-    if [ -z "$id" ]; then
-        : >"$sent"
+    if [ -z "$id" ]; then # More may be missing. With the backups unlisted, all files are compared.
+        kept=$(sed '/\.backup$/d' "$sent")
+        lines "$kept" >"$sent"
         upload cluster --checksum --no-traverse
     elif [ "$id" != "$(cat "$folder/cluster")" ]; then
         fail "$remote belongs to another cluster; give $folder a new name"
@@ -96,29 +133,55 @@ push_archive() {
     case $new in
     '') ;;
     *.backup*) # Daily, compare all files: the remote may have lost some.
+        has_logs=true
+        upload_logs "$(lines "$new" | sed '/\.backup$/d')" || has_logs=false
         upload "$all" --size-only
+        $has_logs || exit 1
         lines "$all" >"$sent"
         ;;
     *)
-        upload "$new" --checksum --no-traverse
+        upload_logs "$new" --no-traverse
         lines "$new" >>"$sent"
         ;;
     esac
+    $lacks_colon || mark_copied "$begun" || warn "cannot note the copy in $folder/.copied"
+}
+
+# Fails if a path without a visible id may still be an archive.
+check_skipped() {
+    if [ -d "$1" ] && [ -r "$1" ] && [ -x "$1" ]; then
+        for backup in "$1"/0000*-*.backup; do
+            [ ! -e "$backup" ] || fail "$1 was not copied: $1/cluster is missing"
+        done
+    elif [ -d "$1" ] || { [ -L "$1" ] && [ ! -e "$1" ]; }; then
+        [ "${1##*/}" = lost+found ] || fail "$1 was not copied: $(id -un) cannot read it"
+    fi
 }
 
 # An archive that fails must not hold up the others. After `||`, the shell would ignore `set -e`.
 push() {
-    status=0
-    for path in "$1"/*/cluster; do
-        [ -e "$path" ] || fail "no directory in $1 has an archive that $(id -un) can read"
-        path=${path%/cluster}
-        set +e
+    status=0 has_archive=false has_grown=false lacks_colon=false
+    if ! lines "$2" | grep -Eq '^([^/]*:|/|\.\.?(/|$))'; then
+        lacks_colon=true
+        warn "'$2' has no colon, so it is a local directory, and does not count for --copied"
+    fi
+    set +e
+    for path in "$1"/*; do
+        if [ ! -e "$path/cluster" ]; then
+            (check_skipped "$path") || status=1
+            continue
+        fi
+        has_archive=true
+        [ -z "$(find "$path/." -maxdepth 1 -name '[0-9]*' -mtime -2)" ] || has_grown=true
         (
             set -e
             push_archive "$path" "$2/${path##*/}"
         )
         status=$((status | ($? != 0)))
     done
+    [ ! -f "$1/cluster" ] || fail "$1 itself is an archive, and was not copied; push its parent"
+    $has_archive || fail "no directory in $1 has an archive that $(id -un) can read"
+    $has_grown || warn "no archive in $1 has grown for two days; does the archiver write elsewhere?"
     exit $status
 }
 
@@ -154,7 +217,9 @@ choose() {
         lines "$names" | grep -Ex '[0-9-]{10}/[0-9]{20}-[0-9]{20}\.log' | sort -t / -k 2
     } | awk -F '[/.]' -v point="$index" -v date="$date_ms" -v now="$(date +%s)000" '
         function take(name) { if (name && !taken[name]++) print name }
-        { split($(NF - 1), numbers, "-"); first = numbers[1] + 0; second = numbers[2] + 0 }
+        function decimal(text) { sub(/^0+/, "", text); return text + 0 } # BusyBox reads octal
+        BEGIN { point = decimal(point) }
+        { split($(NF - 1), parts, "-"); first = decimal(parts[1]); second = decimal(parts[2]) }
         $NF == "backup" {
             if (date ? second < date && second >= latest : !point || first < point) {
                 base = $0; from = first; to = point; later = 0
@@ -173,10 +238,17 @@ choose() {
         END { if (!base) exit 1; take(base); take(last); if (newest_index > end) take(newest) }'
 }
 
-# base/date.c also knows four more zones than date(1), and git's year before the zone.
+# Prints milliseconds since 1970. insid decides, so that the fetch and the restore agree. GNU's date
+# knows more forms, such as "yesterday", but neither these zones nor git's year before the zone.
+# Other date programs ignore the width in %3N, or have no %N.
 parse_time() {
-    date +%s%3N -d "$(lines "$1" | sed -E 's/HKT|AWST/+0800/I; s/AEST/+1000/I; s/AEDT/+1100/I
-        s/(:[0-9]{2}) +([0-9]{4}) +([-+][0-9:]+)/\1 \3 \2/')"
+    PATH=$(dirname "$0"):$PATH insid --parse-time "$1" 2>/dev/null && return
+    parsed=$(date +%s.%N -d "$(lines "$1" | sed -E 's/HKT|AWST/+0800/I; s/AEST/+1000/I
+        s/AEDT/+1100/I; s/(:[0-9]{2}) +([0-9]{4}) +([-+][0-9:]+)/\1 \3 \2/')") ||
+        fail "--before needs an index, or a time with its zone, such as 2027-01-31T09:30:00Z"
+    seconds=${parsed%.*} ms=$(lines "${parsed#*.}000" | tr -dc 0-9 | cut -c 1-3)
+    warn "insid has not read '$1'; restore with --before $(date -u -d "@$seconds" +%FT%T).${ms}Z"
+    lines "$seconds$ms"
 }
 
 # insid refuses a directory without the file `cluster`, so that goes first, and comes back last.

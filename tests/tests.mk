@@ -322,6 +322,7 @@ S3_TOOLS := $(abspath $(BUILD))/clients/s3
 $(S3_TOOLS)/bin/weed:
 	$(call conda_env,$(S3_TOOLS),rclone seaweedfs=4.18)
 test-offsite: all $(S3_TOOLS)/bin/weed
+	$(call install_missing,busybox,busybox)
 	$(Q)PATH="$$PATH":$(S3_TOOLS)/bin $(SUITE) pytest offsite tests/system/install/with_s3.py $(PYTEST_ARGS)
 
 ## make test-arm64    cross-builds for arm64, and runs three nodes of that under QEMU

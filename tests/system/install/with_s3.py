@@ -13,13 +13,14 @@ import signal
 import socket
 import socketserver
 import subprocess
+import tempfile
 import threading
 from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
 
-from harness import binaries, rescue, restoring
+from harness import binaries, damage, rescue, restoring
 from harness.archives import Archive, flip, numbers, wait_archived
 from harness.client import expect
 from harness.manual import Manual
@@ -135,11 +136,34 @@ def bucket(tmp_path, monkeypatch):
             ports.release()
 
 
+@pytest.fixture(params=["GNU", "BusyBox"])
+def tools(request, tmp_path, monkeypatch):
+    """The script finds insid, and this system's or BusyBox's date, awk, find and so on."""
+    folder = tmp_path / "tools"
+    folder.mkdir()
+    if request.param == "BusyBox":
+        subprocess.run([shutil.which("busybox"), "--install", "-s", folder], check=True)
+    monkeypatch.setenv("PATH", f"{folder}:{binaries.BUILD}:{os.environ['PATH']}")
+
+
+def offsite(*words, status=0, script=SCRIPT, **options):
+    """Returns its warnings and errors."""
+    env = {"RCLONE_CONFIG": os.devnull, **os.environ}
+    command = ["sh", script, *words]
+    run = subprocess.run(
+        command, env=env, capture_output=True, text=True, timeout=120, check=False, **options
+    )
+    assert run.returncode == status, run.stderr
+    return run.stderr
+
+
 def command_of_service(paths):
     unit = Path(binaries.SOURCE, "packaging/insi-archive.service").read_text()
     settings = dict(re.findall(r"(?m)^(\w+)=(.*)", unit))
     variables = dict(one.split("=") for one in settings["Environment"].split())
-    command = re.sub(r"\$\{(\w+)\}", lambda found: variables[found[1]], settings["ExecStart"])
+    page = Path(binaries.SOURCE, "docs", PAGE).read_text()
+    variables.update(re.findall(r"`(ARCHIVE_FLAGS)=(.*?)`", page))
+    command = re.sub(r"\$\{?(\w+)\}?", lambda found: variables[found[1]], settings["ExecStart"])
     for shown, real in paths.items():
         command = command.replace(shown, real)
     return shlex.split(command.replace("@BIN@", binaries.BUILD))
@@ -147,7 +171,7 @@ def command_of_service(paths):
 
 def command_of_cron(home):
     page = Path(binaries.SOURCE, "docs", PAGE).read_text()
-    path, command = re.search(r"(?m)^(PATH=.*)\n(?:\* ){5}insi (.*)", page).groups()
+    path, command = re.search(r"(?m)^ *(PATH=.*)\n *(?:\* ){5}insi (.*)", page).groups()
     assert not set(command) & set("%\\"), "cron would not pass these to the shell"
     config = Path(os.environ["RCLONE_CONFIG"])
     variables = [path.replace("/usr/local/bin", str(config.parent)), f"RCLONE_CONFIG={config}"]
@@ -279,7 +303,131 @@ def test_a_rebuilt_archiver_spoils_nothing_and_holds_up_nothing(bucket, tmp_path
     assert files(tmp_path / "fetched") == files(home / "second")
 
 
+def test_the_mark_has_the_beginning_of_the_last_push_that_succeeded(bucket, tmp_path):
+    def take_seconds():
+        if not asked.exists():
+            asked.touch()
+            until(lambda: now.touch() or now.stat().st_mtime > asked.stat().st_mtime + 2, "later")
+        return True
+
+    home, asked, now = (tmp_path / name for name in ("home", "asked", "now"))
+    make_up_day(home / "first", 1, 1)
+    cron = command_of_cron(home)
+    assert bucket.interrupt(cron, 4)
+    assert not (home / "first/.copied").exists()
+    bucket.admits = take_seconds
+    bucket.run(cron)
+    marked = (home / "first/.copied").stat().st_mtime
+    assert marked <= asked.stat().st_mtime + 0.1
+    bucket.run(cron)  # with nothing new
+    assert (home / "first/.copied").stat().st_mtime > marked
+
+
+def test_a_push_warns_of_an_abandoned_directory_and_of_a_missing_colon(tools, tmp_path):
+    home, remote = tmp_path / "home", tmp_path / "remote"
+    make_up_day(home / "2020", 1, 1)
+    assert "has no colon" in offsite("push", home, "offsite/insi-archive", cwd=tmp_path)
+    assert not (home / "2020/.copied").exists()
+    assert offsite("push", home, "./remote", cwd=tmp_path) == ""
+    now = (home / "2020/.copied").stat().st_mtime
+    for hours in 47, 49:
+        os.utime(home / "2020/2020-01-01", (now - hours * 3600,) * 2)
+        assert ("has grown for two days" in offsite("push", home, remote)) == (hours > 48)
+    make_up_day(home / "second", 1, 1)
+    assert offsite("push", home, remote) == ""
+
+
+@pytest.fixture
+def unprivileged(monkeypatch):
+    """A folder with an archive in `home`, and a push to `remote` by the user who owns them."""
+    if os.getuid() != 0:
+        pytest.skip("needs root")
+    with tempfile.TemporaryDirectory(dir="/tmp") as name:
+        top = Path(name)
+        make_up_day(top / "home/first", 1, 1)
+        shutil.copy(shutil.which("rclone"), top)
+        monkeypatch.setenv("PATH", f"{top}:{os.defpath}")
+        monkeypatch.setenv("HOME", name)
+        options = {"script": shutil.copy(SCRIPT, top), "cwd": top, "user": "nobody"}
+        give_away(top)
+        yield top, functools.partial(offsite, "push", top / "home", top / "remote", **options)
+
+
+def give_away(folder):
+    for path in folder, *folder.rglob("[!.]*"):
+        shutil.chown(path, "nobody")
+
+
+@pytest.mark.root
+def test_a_push_as_root_does_not_stop_those_of_cron(unprivileged):
+    top, push = unprivileged
+    push(user="root")
+    (sent,) = top.glob("home/first/.sent-*")
+    assert sent.owner() == "nobody"
+    for day in 2, 3:
+        make_up_day(top / "home/first", day, 1, backup=False)
+        give_away(top)
+        assert push() == ""
+        assert files(top / "remote") == files(top / "home")
+        shutil.chown(sent, "root")  # as release 1.0.0 left it
+
+
+@pytest.mark.root
+def test_a_push_fails_for_each_archive_that_it_skips(unprivileged):
+    top, push = unprivileged
+    home = top / "home"
+    (home / "lost+found").mkdir(0o700)
+    (home / "empty").mkdir()
+    (home / "notes").touch(0o600)
+    assert push() == ""
+    for name in "closed", "anonymous":
+        make_up_day(home / name, 1, 1)
+    (home / "closed").chmod(0o700)
+    (home / "anonymous/cluster").unlink()
+    (home / "away").symlink_to(top / "unmounted")
+    (home / "first/.copied").unlink()
+    assert re.findall(r"(\w+) was not copied", push(status=1)) == ["anonymous", "away", "closed"]
+    assert (home / "first/.copied").exists()
+    make_up_day(home, 1, 1)
+    assert "itself is an archive" in push(status=1)
+
+
+@pytest.mark.parametrize("backup", [False, True])
+@pytest.mark.parametrize("kind", ["alias", "crypt"])
+def test_other_writes_with_the_same_name_and_size_are_noticed(tmp_path, monkeypatch, kind, backup):
+    password = subprocess.check_output(["rclone", "obscure", "test"], text=True).strip()
+    for name, value in ("TYPE", kind), ("REMOTE", f"{tmp_path}/remote"), ("PASSWORD", password):
+        monkeypatch.setenv(f"RCLONE_CONFIG_OFFSITE_{name}", value)
+    home, same, other = (tmp_path / name for name in ("home", "same", "other"))
+    make_up_day(home / "first", 1, 1)
+    offsite("push", home, REMOTE)
+    for snapshot in same, other:
+        shutil.copytree(home, snapshot, ignore=shutil.ignore_patterns(".copied"))
+    for folder in home, same:
+        make_up_day(folder / "first", 2, 2, backup=False)
+        offsite("push", folder, REMOTE)
+
+    make_up_day(other / "first", 2, 3, backup)
+    log = sorted(other.glob("first/2020-01-02/*"))[1]
+    log.write_text(log.name[::-1])
+    for _ in range(2):
+        assert log.name in offsite("push", other, REMOTE, status=1)
+    assert not (other / "first/.copied").exists()
+    subprocess.run(["rclone", "copy", REMOTE, tmp_path / "whole"], check=True)
+    assert files(tmp_path / "whole") == files(other)
+    assert (tmp_path / "whole" / log.relative_to(other)).read_text() == log.name
+
+
 # ---- the way back ----
+
+
+def make_up_backups(folder, date_ms):
+    """Returns the names of three. The second is the last one before the date."""
+    backups = [f"{index:020}-{date_ms + index - 3}.backup" for index in (1, 2, 3)]
+    folder.mkdir()
+    for name in "cluster", *backups:
+        (folder / name).write_text(name)
+    return backups
 
 
 def has_new_backup(archive, old):
@@ -344,10 +492,11 @@ def test_a_fetch_serves_its_point_and_falsifies_no_other(bucket, days, cluster, 
         ([], "30-3.backup 5-6.log 30-31.log", "1-4.log"),
         (["--before", 3], "1-1.backup 1-2.log 7-8.log 20-2.backup", "3-4.log 5-6.log"),
         (["--before", "1970-01-01T00:00:00.007Z"], "1-1.backup 1-9.log", "3-8.backup 5-6.backup"),
+        (["--before", "0100"], "88-2.backup 88-98.log 99-101.log 109-118.log", "102-108.log"),
     ],
-    ids=["overlap", "gap", "the end is a backup", "a clock was set back"],
+    ids=["overlap", "gap", "the end is a backup", "a clock was set back", "not octal"],
 )
-def test_a_fetch_hides_no_irregularity_from_insid(tmp_path, flags, needed, needless):
+def test_a_fetch_hides_no_irregularity_from_insid(tools, tmp_path, flags, needed, needless):
     def name(short):
         first, second, kind = re.split("[-.]", short)
         if kind == "backup":
@@ -372,15 +521,25 @@ def test_a_fetch_hides_no_irregularity_from_insid(tmp_path, flags, needed, needl
         "2020-01-31 17:30:00 awst",
         "Fri Jan 31 19:30:00 AEST 2020",
         "Fri 2020-01-31 20:30:00 AEDT",
+        "2020-01-31T06:00:00.0009-03:30",
+        "Fri Jan 31 06:30:00 PM JST 2020",
+        "@1580463000",
     ],
 )
-def test_a_fetch_reads_a_time_as_insid_does(tmp_path, time):
-    source, folder, date_ms = tmp_path / "source", tmp_path / "fetched", 1580463000_000
-    backups = [f"{index:020}-{date_ms + index - 3}.backup" for index in (1, 2, 3)]
-    source.mkdir()
-    for name in "cluster", *backups:
-        (source / name).write_text(name)
+def test_a_fetch_reads_a_time_as_insid_does(tools, tmp_path, time):
+    source, folder = tmp_path / "source", tmp_path / "fetched"
+    backups = make_up_backups(source, 1580463000_000)
     subprocess.run([SCRIPT, "fetch", source, folder, "--before", time], check=True, timeout=120)
+    assert files(folder) == {"cluster", *backups[1:]}
+
+
+@pytest.mark.parametrize("time", ["2020-02-01 17:30:00.25 HKT 1 day ago", "1/31/20 6:00:00.25"])
+def test_a_time_that_only_gnu_date_knows_is_translated(tmp_path, monkeypatch, time):
+    monkeypatch.setenv("PATH", f"{binaries.BUILD}:{os.environ['PATH']}")
+    monkeypatch.setenv("TZ", "NST3:30")
+    source, folder = tmp_path / "source", tmp_path / "fetched"
+    backups = make_up_backups(source, 1580463000_250)
+    assert "--before 2020-01-31T09:30:00.250Z" in offsite("fetch", source, folder, "--before", time)
     assert files(folder) == {"cluster", *backups[1:]}
 
 
@@ -422,6 +581,9 @@ def test_only_the_bucket_and_the_configuration_survive(bucket, make_cluster):
     def page(heading, **options):
         return Manual(cluster, heading, document=PAGE, **options)
 
+    def reported():
+        return max(damage.counted(node, "archive_timestamp_seconds") for node in cluster.nodes)
+
     def restore_cluster(order, **options):
         steps = page("Restore the cluster", **options)
         steps.run(0, on=first)
@@ -436,12 +598,17 @@ def test_only_the_bucket_and_the_configuration_survive(bucket, make_cluster):
     with subprocess.Popen(command_of_service(page("Start the archiver").paths)) as archiver:
         try:
             until(archive.backups, "the first backup", 90)
+            until(lambda: reported() == 1, "the metric shows that nothing was copied")
             for order in ("1", "2"):
                 with closing(first.client(token)) as shop:
                     indexes[order] = expect(shop.set("order", order), 200).json["index"]
                 wait_archived(archive.folder, indexes[order])
                 bucket.run(command_of_cron(home))
             assert "--before" in page("Start the archiver").run(1, on=first)
+            checked = page("Copy it off-site").run(0, 1, on=first)
+            assert int(re.findall(r"--before \d+ to (\d+)", checked)[-1]) > indexes["2"]
+            pushed = (archive.folder / ".copied").stat().st_mtime
+            until(lambda: reported() == pushed, "the metric follows the push")
         finally:
             archiver.kill()
 
