@@ -2593,7 +2593,8 @@ paths:
                 title: CreatedToken
                 type: object
                 required: [token, expires_at]
-                properties: {token: {type: string}, expires_at: {type: string, format: date-time}}
+                properties: {token: {type: string}, expires_at: {type: string, format: date-time},
+                             ignored: *Ignored}
   /alias/set:
     get:
       security: &main_key [token: [main_key]]
