@@ -518,6 +518,11 @@ bench-jobs: deps-bench
 	$(Q)$(MAKE) --no-print-directory all
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/jobs.py $(BENCH_ARGS)
 
+## make bench-work    what a job costs insic work, with a command and a route (BENCH_ARGS=--help)
+.PHONY: bench-work
+bench-work: all $(BUILD)/nginx
+	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/work.py $(BENCH_ARGS)
+
 ## make bench-archive  writes with and without an archiver, and the time of a restore (BENCH_ARGS=--help)
 .PHONY: bench-archive
 bench-archive: deps-bench
