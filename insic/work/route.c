@@ -158,7 +158,8 @@ static bool route_must_leave(void *arg, uint64_t silent_ms, int *out_wait_ms)
         return false;
     if (work->job && lease_start_renewals(&work->lease) != 0)
         (void)lease_keep(&work->lease); /* there are too many threads */
-    child_pause(0); /* takes a signal */
+    /* Signals are blocked, so this takes one that has come. */
+    child_pause(0);
     if (wait->body_ms == 0 && wait->reply->answer.body.len > 0)
         wait->body_ms = now_ms;
     if (wait->is_probe ? child_is_stopping()
