@@ -1,5 +1,6 @@
 """--found-anew and --restore beside addresses that accept connections, but cannot be asked."""
 
+import random
 import shutil
 import socket
 import socketserver
@@ -9,6 +10,7 @@ from contextlib import ExitStack, closing, suppress
 
 import pytest
 
+from harness import seeds
 from harness.certificates import Authority
 from harness.client import expect
 from harness.restoring import back_up, restore, run_insid
@@ -103,19 +105,49 @@ def sending(data):
     return answer
 
 
-def test_proxies_of_dead_nodes_do_not_stop_a_restore(cluster, node, lost, tls):
+@pytest.fixture
+def answers(tls):
+    """What proxies do whose node is dead."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tls["cert"], tls["key"])
-    answers = [
+    return [
         socket.socket.close,
         sending(b""),
         sending(b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n"),
         lambda connection: context.wrap_socket(connection, server_side=True).close(),
     ]
+
+
+def test_proxies_of_dead_nodes_do_not_stop_a_restore(cluster, node, lost, answers):
     with ExitStack() as stack:
         proxies = [stack.enter_context(Proxy(cluster.add_node(), one)) for one in answers]
         assert b"cluster_restored" in restore(node, lost)
     assert all(proxy.probes for proxy in proxies)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("running", [0, 1, 2])
+@pytest.mark.parametrize("turn", range(3))
+def test_among_drawn_peers_only_a_running_node_stops_a_restore(
+    cluster, node, lost, answers, tls, running, turn
+):
+    chance = random.Random(seeds.draw())
+    peers = [cluster.add_node() for _ in range(chance.randint(2, 4))]
+    chance.shuffle(peers)
+    if chance.random() < 0.5:
+        cluster.rewrite(tls=tls)
+    for peer in peers[:running]:
+        peer.start(wait=False).log.wait_for("peers_listening")
+    values = cluster.settings.values
+    chance.choice([change_secret, drop_tls if "tls" in values else add_tls])(values, tls)
+    node.config_path = cluster.scratch.file("wrong.yaml")
+    cluster.settings.write(node.config_path)
+    with ExitStack() as stack:
+        for peer in peers[running:]:
+            stack.enter_context(Proxy(peer, chance.choice(answers)))
+        run = run_insid(node, "--restore", "-", "--exit", stdin=lost)
+    assert (b"a node runs at" if running else b"cluster_restored") in run.stderr, run.stderr
+    assert run.returncode == (1 if running else 0)
 
 
 def test_one_sign_of_life_does_not_stop_a_restore(cluster, node, lost):
