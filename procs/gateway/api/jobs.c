@@ -87,11 +87,8 @@ static bool jobs_take_order_key(struct jobs_list *list, struct request *request)
         request_refuse(request, REPLY_BAD_REQUEST, "'order_key' must have 1 to 480 bytes");
     else if (list->only.queue != 0)
         request_refuse(request, REPLY_BAD_REQUEST, "use 'job' without 'order_key'");
-    else if (board_level(request->shared->board) < QUEUE_INSIGHT_LEVEL)
-        request_refuse(request, REPLY_UPGRADE_PENDING,
-                       "some nodes cannot list by 'order_key' yet: upgrade them");
     else
-        return true;
+        return request_check_level(request, QUEUE_INSIGHT_LEVEL);
     return false;
 }
 

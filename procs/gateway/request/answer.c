@@ -173,10 +173,16 @@ void request_refuse_token(struct request *request)
 
 bool request_check_level(struct request *request, uint32_t level)
 {
+    const bool is_known = board_knows_level(request->shared->board);
     if (board_level(request->shared->board) >= level)
         return true;
-    request_refuse(request, REPLY_UPGRADE_PENDING,
-                   "some nodes do not know this call or its parameters yet: upgrade them");
+    if (is_known)
+        request_refuse(request, REPLY_UPGRADE_PENDING,
+                       "some nodes do not know this call or its parameters yet: upgrade them");
+    else
+        request_refuse(request, REPLY_NO_LEADER,
+                       "this node has not caught up with a leader yet, so it does not know whether "
+                       "all nodes support this call");
     return false;
 }
 
