@@ -25,7 +25,7 @@ const IRREGULAR = /[^\w%&./=?-]|\/(\.|%2e)/i;
 
 const UTF8 = new TextDecoder();
 
-type Target = http.RequestOptions & { agent: http.Agent; path: string };
+type Target = http.RequestOptions & { agent: http.Agent; path: string; noteUse: () => void };
 
 /** All clients share the connections to a node, so one that is dropped leaves none behind. */
 const targets = new Map<string, Target>();
@@ -36,8 +36,8 @@ function targetOf(node: string): Target {
     const url = new URL(node);
     const { Agent } = url.protocol === "https:" ? https : http;
     const { lookup, noteUse } = new Lookup();
-    const agent = new Agent({ keepAlive: true, timeout: IDLE_MS, lookup }).on("free", noteUse);
-    targets.set(node, (target = { ...urlToHttpOptions(url), path: url.pathname, agent }));
+    const agent = new Agent({ keepAlive: true, timeout: IDLE_MS, lookup });
+    targets.set(node, (target = { ...urlToHttpOptions(url), path: url.pathname, agent, noteUse }));
   }
   return target;
 }
@@ -55,7 +55,7 @@ export function send(
   ca: string | undefined,
 ): Promise<HttpResponse> {
   const protocol = node.startsWith("https:") ? https : http;
-  const { hostname, port, path: base, agent } = targetOf(node);
+  const { hostname, port, path: base, agent, noteUse } = targetOf(node);
   if (takesRaw) path += "&raw=true";
   let large: Buffer | undefined;
   if (typeof body === "string" && body.length > PIECE) {
@@ -78,6 +78,7 @@ export function send(
 
   return new Promise((resolve, reject) => {
     request.on("error", reject).on("response", (response) => {
+      noteUse();
       if (!isBuffered) {
         resolve(responseOf(response));
         return;

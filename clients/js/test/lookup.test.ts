@@ -19,9 +19,8 @@ test.each([
     if (!isDown) lookup("127.0.0.1", options, callback);
     else if (code !== "silence") setImmediate(callback, Object.assign(new Error(code), { code }));
   };
-  const sockets = new Set<{ destroy(): void }>();
-  const url = await serve(({ socket }, response) => {
-    sockets.add(socket);
+  const url = await serve((_, response) => {
+    response.setHeader("connection", "close"); // So each request needs a lookup.
     response.end(JSON.stringify({ data: "v", index: 1 }));
   });
   onTestFinished(() => void vi.restoreAllMocks());
@@ -30,7 +29,6 @@ test.each([
   await client({ endpoints }).set("k", "v");
 
   isDown = true;
-  for (const socket of sockets) socket.destroy();
   vi.spyOn(performance, "now").mockImplementation(() => real() + idle * 1000);
 
   const read = client({ endpoints, timeout: counts ? 20 : 0.5 }).get("k");
