@@ -1,5 +1,6 @@
 """A signal's handler raises, or calls the client, at each point of a call in turn."""
 
+import asyncio
 import contextlib
 import gc
 import itertools
@@ -15,6 +16,7 @@ import pytest
 from conftest import until
 
 import insi
+import insi.aio
 from insi._adapters.deletions import PendingDeletions
 from insi._net.request import Answer, Request
 from insi._net.runtime import NetworkError
@@ -211,6 +213,17 @@ def test_an_interrupted_stream_loses_only_an_item_that_it_was_returning(db, monk
             db.publish("t", f"event-{number + 1}")
 
 
+def test_only_one_of_the_tasks_that_wait_for_a_stream_gets_its_item():
+    async def main():
+        async with insi.aio.connect() as db, db.subscribe("t") as stream:
+            waits = [asyncio.create_task(stream.next(30)) for _ in range(2)]
+            for wait in asyncio.as_completed(waits):
+                await db.publish("t", "event")
+                assert await wait
+
+    asyncio.run(main())
+
+
 def test_an_interrupted_download_continues_without_a_gap(db):
     db.blobs.put("b", content := os.urandom(200_000))
     downloads = [db.blobs.get("b")]
@@ -221,10 +234,12 @@ def test_an_interrupted_download_continues_without_a_gap(db):
 
 def test_a_handlers_timeout_error_makes_no_bytes_go_twice(balancer, monkeypatch):
     def send(sock, data):
-        monkeypatch.delattr(socket.socket, "send")
-        sock.send(data[:1000])
-        raise TimeoutError
+        sent = real_send(sock, data[:1000])
+        if next(calls) == 0:
+            raise TimeoutError
+        return sent
 
+    real_send, calls = socket.socket.send, itertools.count()
     monkeypatch.setattr("insi._net.prober._SILENCE", 5)
     with insi.connect([os.environ["INSI_ENDPOINT"], balancer.url]) as db:
         monkeypatch.setattr(socket.socket, "send", send)

@@ -183,15 +183,19 @@ class Stream(Closing, Generic[T]):
 
     async def _has_item_within(self, timeout: float | None) -> bool | None:
         """None after `timeout`. A task reads on, because a thread cannot resume a broken read."""
-        runtime, reader = self._session.runtime, self._reader
-        if not reader or reader.runtime is not runtime:  # a fork has left it behind
-            if timeout is None or (self._parser.messages and self._parser.messages[0][1]):
-                return await self._has_item()
-            reader = self._reader = _Reader(runtime)
-        if not reader.begun.locked():
-            runtime.spawn(reader.run(self._has_item))
-        if not await reader.ended.wait(timeout):
-            return None
+        runtime, end = self._session.runtime, None if timeout is None else now() + timeout
+        while True:
+            reader = self._reader
+            if not reader or reader.runtime is not runtime:  # a fork has left it behind
+                if end is None or (self._parser.messages and self._parser.messages[0][1]):
+                    return await self._has_item()
+                reader = self._reader = _Reader(runtime)
+            if not reader.begun.locked():
+                runtime.spawn(reader.run(self._has_item))
+            if not await reader.ended.wait(end and max(end - now(), 0)):
+                return None
+            if self._reader is reader:  # otherwise another caller has got the item
+                break
         self._reader = None
         if isinstance(reader.outcome, Exception):
             raise reader.outcome
