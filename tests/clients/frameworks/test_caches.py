@@ -78,8 +78,8 @@ def test_a_cache_that_is_shut_out_does_not_feed_a_rate_limit(db, firewall, lenie
     for number in range(200):
         assert lenient.get(f"page-{number}") is None
         lenient.set(f"page-{number}", "new")
-    firewall.wait_for(faults.has("/cache/delete"), 10)
-    assert limit.used <= 9 + 4 * (time.monotonic() - began)
+    firewall.wait_for(faults.has("/cache/delete"), 3)
+    assert limit.used <= 9 + 2 * (time.monotonic() - began)
     limit.times = 0
     until(lambda: len(list(db.cache.list())) == 1, "the old page is deleted", PATIENCE, 0.05)
     until(lambda: lenient.get("kept"), "the cache is on again", PATIENCE, 0.05)

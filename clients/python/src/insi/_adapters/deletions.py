@@ -1,9 +1,9 @@
 """Deletes the cache keys that a process could not change, so that their old values do not return."""
 
 import atexit
+import contextlib
 import functools
 import heapq
-import math
 import os
 import threading
 import time
@@ -41,7 +41,6 @@ class PendingDeletions:
         """Keys that never have a value. Deleting one only shows whether an outage is over."""
         self._db = db
         self.shut_out = ShutOut(db)
-        self._failed_at = -math.inf
         self.additions = 0
         """How often keys were added."""
         self._waiting: set[str] = set()  # the keys of `_new` and `_refused` that still count
@@ -109,17 +108,12 @@ class PendingDeletions:
                     self._waiting.difference_update(keys)
                     self.is_down = False  # no deletion may be left to show that
 
-    def _is_held_back(self) -> bool:
-        """Deletions add to the program's requests, so they become rarer as a shut-out lasts."""
-        pause = min(max(self.shut_out.age / 10, REST), _LONGEST_REST)
-        return self.shut_out.is_recent and not self.is_down and now() < self._failed_at + pause
-
     def catch_up(self) -> None:
         """Call it before each use of the cache."""
         self._notice_fork()
         while self._waiting and not self._has_thread and now() >= self._retry_at:
             try:
-                if self._is_held_back() or not self._delete_some():
+                if not self._delete_some():
                     return
             except BaseException:
                 self._start_over()
@@ -132,15 +126,22 @@ class PendingDeletions:
                 if not self._waiting:
                     self._has_thread = False
                     return
-            if self._is_held_back():
-                time.sleep(REST)
-                continue
             failures = 0 if self._delete_some() else failures + 1
-            if failures:
+            if failures and self.shut_out.is_active and not self.is_down:
+                self._rest()
+            elif failures:
                 time.sleep(self._pause(failures))
 
+    def _rest(self) -> None:
+        """Deletions take turns with probes, because a firewall may always refuse one of the two."""
+        self.shut_out.rest()
+        time.sleep(REST)
+        with contextlib.suppress(errors.Error):
+            if self.shut_out.continues():
+                time.sleep(REST)
+
     def _pause(self, failures: int) -> float:
-        if self.shut_out.is_active:
+        if self.shut_out.is_recent:
             return REST
         with self._lock:
             if self.is_down or not self._refused:
@@ -177,14 +178,14 @@ class PendingDeletions:
             left = [] if is_over else [key for key in keys if key not in self._waiting]
             self._waiting.update(left)
             self._in_flight.difference_update(keys)
-            if self.is_down:
+            if self.is_down or self.shut_out.is_active:  # the keys are not to blame
                 self._new.update(left)
             else:
                 due = now() + min(now() - since, _LONGEST_REST)
                 for half in filter(None, (left[::2], left[1::2])):
                     heapq.heappush(self._refused, (due, since, half))
         if failure:
-            self._failed_at, self._retry_at = now(), now() + _RETRY_IN_CALL
+            self._retry_at = now() + _RETRY_IN_CALL
             if is_new and not (isinstance(failure, errors.BadResponse) or is_outage(failure)):
                 log.error("cannot delete cache keys that have changed: %r", failure)
         return not failure

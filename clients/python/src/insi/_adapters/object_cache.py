@@ -116,16 +116,16 @@ class ObjectCache:
         is_session, has_copy = key and key.is_session, key and key.has_copy
         may_skip = self._ignores_outages and (has_copy or not is_session)
         self._pending.catch_up()
-        if may_skip and (self._pending.is_down or (not insists and self._rests(changes))):
-            self._pending.add(changes)
-            return instead
         try:
+            if may_skip and (self._pending.is_down or (not insists and self._shut_out.continues())):
+                self._pending.add(changes)
+                return instead
             return call()
         except errors.Error as error:
             # With a copy, Django only logs the error, and would read the old session.
             if is_refusal(error) and (may_skip or has_copy):
                 if is_outage(error):  # otherwise the address may be wrong, and each call must fail
-                    self._note_refusal(is_read=not (changes or insists))
+                    self._shut_out.note_refusal(f"{self.prefix}probe")
                 self._delete_after_refusal(changes)
             elif is_outage(error) and (may_skip or has_copy):
                 self._pending.probes.add(probe := f"{self.prefix}#")
@@ -138,18 +138,6 @@ class ObjectCache:
                 ObjectCache._next_warning = now() + _WARNING_PAUSE
                 log.warning("a proxy has refused a call of the cache: %r", error)
         return instead
-
-    def _rests(self, changes: Sequence[str]) -> bool:
-        """A probe precedes a write, whose refusal would not show whether reads pass again."""
-        if changes and self._shut_out.is_active and not self._shut_out.is_resting:
-            self._shut_out.probe(f"{self.prefix}probe")
-        return self._shut_out.is_resting
-
-    def _note_refusal(self, is_read: bool) -> None:
-        if not self._shut_out.is_active:
-            self._shut_out.probe(f"{self.prefix}probe")
-        elif is_read:
-            self._shut_out.rest()
 
     def _delete_after_refusal(self, keys: Sequence[str]) -> None:
         """Tries at once, because a firewall may refuse only a value, and the process may end soon."""

@@ -1,13 +1,15 @@
 """Paces a cache while a proxy refuses all its requests.
 
-The proxy may be a rate limit that counts refused requests, so the process must not send more than
-it would otherwise. But a cache that rests loses its writes, so it must notice the end within a
-second. Therefore the program's own calls check for the end, each with a single request.
-tests/test_refused_cache.py asserts both promises.
+The proxy may be a rate limit that counts refused requests, so the process must send little. But a
+cache that rests loses its writes, and other processes read their old values. So it must notice the
+end within a second. Therefore calls and pending deletions share a single request a second.
+tests/test_refused_cache.py asserts these promises.
 """
 
+import contextlib
+
 from .. import errors
-from .._net.outages import is_refusal
+from .._net.outages import is_outage, is_refusal
 from .._net.runtime import now
 from .._sync import Client
 
@@ -15,11 +17,11 @@ REST = 1.0  # seconds
 
 
 class ShutOut:
-    """Begins when a harmless read is refused, and ends when a node serves any call."""
+    """Begins when a harmless read is refused. Ends when any call passes, or none is made."""
 
     def __init__(self, db: Client) -> None:
         self._db, self._session = db, db._inner._session
-        self._began = self._rests_until = 0.0
+        self._harmless_key, self._rests_until = "", 0.0
 
     @property
     def is_active(self) -> bool:
@@ -30,25 +32,29 @@ class ShutOut:
         """It is active, or so few calls have passed that it may return."""
         return self._session.is_wary
 
-    @property
-    def is_resting(self) -> bool:
-        """Whether to skip the calls that allow it."""
-        return self.is_active and now() < self._rests_until
+    def note_refusal(self, harmless_key: str) -> None:
+        """Finds out whether the proxy refuses more than one request."""
+        if not self.is_active:
+            self._harmless_key = harmless_key
+            with contextlib.suppress(errors.Error):
+                self._probe()
 
-    @property
-    def age(self) -> float:
-        return now() - self._began
+    def continues(self) -> bool:
+        """Probes once the rest is over. Raises the error of an outage that is no refusal."""
+        if self.is_active and now() >= self._rests_until:
+            self._probe()
+        return self.is_active and now() < self._rests_until
 
     def rest(self) -> None:
         self._rests_until = now() + REST
 
-    def probe(self, key: str) -> None:
-        """Reads a harmless key, to find out whether the proxy refuses more than one request."""
-        if not self.is_recent:
-            self._began = now()
+    def _probe(self) -> None:
+        """A call of the program would prove nothing, because a firewall may always refuse it."""
         try:
-            self._db.cache.get(key)
+            self._db.cache.get(self._harmless_key)
         except errors.Error as error:
             if is_refusal(error):
                 self.rest()
                 self._session.note_shut_out()
+            elif is_outage(error):
+                raise

@@ -54,6 +54,7 @@ MAX_JOBS_A_CALL = 1000
 _SLOWEST_BYTES_PER_SECOND = 256 * 1024
 _CONNECTIONS = 100  # for short calls, and as many for uploads
 _WARY_CALLS = 10
+_WARY_SECONDS = 10.0  # a quiet process may need hours for that many calls
 _LONGEST_LEVEL_WAIT = 2.0  # seconds
 # By level.
 _RELEASES = {level: f"0.{level + 1}.0" for level in range(3, 10)} | {10: "1.0.0", 11: "1.1.0"}
@@ -86,8 +87,8 @@ class _Cluster:
     level: int | None = None
     has_served: bool = False
     """It has accepted the token, so endpoints and token were right once."""
-    served_since_shut_out: float = math.inf
-    """A number of calls; see `note_shut_out`."""
+    shut_out_at: float = -math.inf
+    served_since_shut_out: int = 0
     json_only: set[str] = field(default_factory=set)
     """The endpoints at which a raw read has failed; see `raw_fields`."""
 
@@ -178,16 +179,17 @@ class Session:
 
     def note_shut_out(self) -> None:
         """A cache has found that a proxy refuses everything."""
-        self._cluster.served_since_shut_out = 0
+        self._cluster.shut_out_at, self._cluster.served_since_shut_out = now(), 0
 
     @property
     def is_shut_out(self) -> bool:
-        return self._cluster.served_since_shut_out == 0
+        return self._cluster.served_since_shut_out == 0 and self.is_wary
 
     @property
     def is_wary(self) -> bool:
         """Then no refused call is repeated. A rate limit that has just ended would begin again."""
-        return self._cluster.served_since_shut_out < _WARY_CALLS
+        is_recent = now() < self._cluster.shut_out_at + _WARY_SECONDS
+        return is_recent and self._cluster.served_since_shut_out < _WARY_CALLS
 
     def _endpoint_for(self, request: Request) -> str:
         router = self._cluster.router
