@@ -153,6 +153,8 @@ check_skipped() {
         for backup in "$1"/0000*-*.backup; do
             [ ! -e "$backup" ] || fail "$1 was not copied: $1/cluster is missing"
         done
+    elif [ -L "$1" ] && stat -L "$1" 2>&1 | grep -q 'No such file or directory$'; then
+        warn "$1 is a broken link"
     elif [ -d "$1" ] || { [ -L "$1" ] && [ ! -e "$1" ]; }; then
         [ "${1##*/}" = lost+found ] || fail "$1 was not copied: $(id -un) cannot read it"
     fi
@@ -172,7 +174,7 @@ push() {
             continue
         fi
         has_archive=true
-        [ -z "$(find "$path/." -maxdepth 1 -name '[0-9]*' -mtime -2)" ] || has_grown=true
+        [ -z "$(cd "$path" && find . -maxdepth 1 -name '[0-9]*' -mtime -2)" ] || has_grown=true
         (
             set -e
             push_archive "$path" "$2/${path##*/}"
@@ -247,7 +249,8 @@ parse_time() {
         s/AEDT/+1100/I; s/(:[0-9]{2}) +([0-9]{4}) +([-+][0-9:]+)/\1 \3 \2/')") ||
         fail "--before needs an index, or a time with its zone, such as 2027-01-31T09:30:00Z"
     seconds=${parsed%.*} ms=$(lines "${parsed#*.}000" | tr -dc 0-9 | cut -c 1-3)
-    warn "insid has not read '$1'; restore with --before $(date -u -d "@$seconds" +%FT%T).${ms}Z"
+    warn "insid has not read '$1', and date takes it for $(date -u -d "@$seconds" +%FT%T).${ms}Z"
+    warn "date may have guessed the wrong zone; repeat the fetch with an offset such as +01:00"
     lines "$seconds$ms"
 }
 

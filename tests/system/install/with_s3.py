@@ -379,12 +379,15 @@ def test_a_push_fails_for_each_archive_that_it_skips(unprivileged):
     (home / "lost+found").mkdir(0o700)
     (home / "empty").mkdir()
     (home / "notes").touch(0o600)
-    assert push() == ""
+    assert push(cwd=home / "lost+found") == ""  # sudo stays in a directory such as /root
+    (home / "deleted").symlink_to(top / "deleted")
+    assert "deleted is a broken link" in push()
     for name in "closed", "anonymous":
         make_up_day(home / name, 1, 1)
+    make_up_day(home / "closed/inner", 1, 1)
     (home / "closed").chmod(0o700)
     (home / "anonymous/cluster").unlink()
-    (home / "away").symlink_to(top / "unmounted")
+    (home / "away").symlink_to(home / "closed/inner")
     (home / "first/.copied").unlink()
     assert re.findall(r"(\w+) was not copied", push(status=1)) == ["anonymous", "away", "closed"]
     assert (home / "first/.copied").exists()
@@ -533,13 +536,17 @@ def test_a_fetch_reads_a_time_as_insid_does(tools, tmp_path, time):
     assert files(folder) == {"cluster", *backups[1:]}
 
 
-@pytest.mark.parametrize("time", ["2020-02-01 17:30:00.25 HKT 1 day ago", "1/31/20 6:00:00.25"])
-def test_a_time_that_only_gnu_date_knows_is_translated(tmp_path, monkeypatch, time):
+@pytest.mark.parametrize(
+    "time",
+    ["2020-02-01 17:30:00.25 HKT 1 day ago", "1/31/20 6:00:00.25", "2020-01-31 03:30:00.25 CST"],
+)
+def test_a_time_that_only_gnu_date_knows_is_shown_as_a_guess(tmp_path, monkeypatch, time):
     monkeypatch.setenv("PATH", f"{binaries.BUILD}:{os.environ['PATH']}")
     monkeypatch.setenv("TZ", "NST3:30")
     source, folder = tmp_path / "source", tmp_path / "fetched"
     backups = make_up_backups(source, 1580463000_250)
-    assert "--before 2020-01-31T09:30:00.250Z" in offsite("fetch", source, folder, "--before", time)
+    warnings = offsite("fetch", source, folder, "--before", time)
+    assert "2020-01-31T09:30:00.250Z" in warnings and "wrong zone" in warnings
     assert files(folder) == {"cluster", *backups[1:]}
 
 
