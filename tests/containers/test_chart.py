@@ -102,6 +102,12 @@ def test_the_archiver_has_its_own_claim_and_takes_sidecars():
     assert manifests.one("PersistentVolumeClaim")["metadata"]["name"] == "insi-archive"
 
 
+@pytest.mark.parametrize("values", [{}, {"copied": True}])
+def test_the_archiver_awaits_a_copy_only_on_request(values):
+    pod = Manifests(archive={"enabled": True, **values}).one("Deployment")["spec"]["template"]
+    assert ("--copied" in pod["spec"]["containers"][0]["args"]) == bool(values)
+
+
 def test_the_archiver_can_be_enabled_with_the_values_of_a_release_without_it():
     """`helm upgrade --reuse-values` ignores the new chart's defaults, as nulls do."""
     defaults = yaml.safe_load(Path(CHART, "values.yaml").read_text())["archive"]

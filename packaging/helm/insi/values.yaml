@@ -107,6 +107,9 @@ archive:
       memory: 64Mi
   # More containers, for example to copy the files off-site. They can mount the volume "archive".
   sidecars: []
+  # Lets the archive's alert cover that copy. The sidecar must then set the time of the file .copied
+  # (docs/reference/archive.md).
+  copied: false
 
 restore:
   # A file on the volume for backups, or archive/NAME for a directory on that of the archive. A new

@@ -34,7 +34,7 @@ spec:
       containers:
         - name: archive
           command: [insic]
-          args: [--config, /etc/insi/cluster.yaml, --root, archive, /{{ $directory }}, --follow, --keep, {{ quote $archive.keep }}]
+          args: [--config, /etc/insi/cluster.yaml, --root, archive, /{{ $directory }}, --follow, --keep, {{ quote $archive.keep }}{{ if $archive.copied }}, --copied{{ end }}]
           resources:
             {{- toYaml .Values.archive.resources | nindent 12 }}
           {{- include "insi.containerSettings" . | nindent 10 }}
