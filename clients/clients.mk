@@ -234,9 +234,9 @@ test-import: all $(IMPORT_VENV)/installed $(CLIENTS)/apps/postgresql/bin/postgre
 # ---- PHP, Ruby and other languages --------------------------------------------------------------
 .PHONY: test-other-languages
 OTHER_TESTS := tests/clients/other_languages
-DEPS_OTHER  := ruby-railties ruby-activejob puma rubocop php-laravel-framework php-cli php-curl \
-	php-fpm php-sqlite3 php-codesniffer libgoogle-gson-java shellcheck systemd \
-	$(if $(shell command -v javac),,default-jdk-headless)
+DEPS_OTHER  := ruby-railties ruby-activejob ruby-activerecord ruby-sqlite3 puma rubocop \
+	php-laravel-framework php-cli php-curl php-fpm php-sqlite3 php-codesniffer \
+	libgoogle-gson-java shellcheck systemd $(if $(shell command -v javac),,default-jdk-headless)
 
 ## make test-other-languages  examples/rails and examples/laravel, their linters, and their guide
 test-other-languages: all $(BUILD)/nginx

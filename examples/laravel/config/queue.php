@@ -16,6 +16,7 @@ return [
             'tries' => 3, // these two replace the options of queue:work
             'backoff' => 0,
             'after_commit' => true,
+            'database' => env('DB_CONNECTION'), // jobs wait while it is down
         ],
     ],
     'failed' => ['driver' => 'null'],

@@ -22,6 +22,9 @@ module Insi
     def type = message[/"error_type":"(\w+)"/, 1]
   end
 
+  # No node has answered in time. A write may have happened.
+  class Unavailable < Error; end
+
   NETWORK_ERRORS = [SystemCallError, IOError, SocketError, Timeout::Error, OpenSSL::SSL::SSLError,
                     JSON::ParserError].freeze
 
@@ -36,7 +39,9 @@ module Insi
       problem = nil
       2.step(by: 2) do |timeout|
         nodes.each do |node|
-          raise Error, "INSI is unavailable; outcome unknown: #{problem}" if Time.now > deadline
+          if Time.now > deadline
+            raise Unavailable, "INSI is unavailable; outcome unknown: #{problem}"
+          end
 
           reply = request(URI("#{node}/db/api/v1#{path}"), text, headers, timeout)
           @preferred = node unless reply.is_a?(Net::HTTPServerError)
@@ -90,12 +95,25 @@ module Insi
         unless Rack::Utils.secure_compare(env["HTTP_AUTHORIZATION"].to_s, "Bearer #{secret}")
           return [401, {}, ["wrong INSI_POST_SECRET"]]
         end
+        if (error = database_error)
+          return [503, { "retry-after" => "1" }, ["the database is down: #{error.message}"]]
+        end
 
         message = JSON.parse(ActionDispatch::Request.new(env).raw_post)
         [200, { "content-type" => "application/json" }, [JSON.generate(outcome(message))]]
       end
 
       private
+
+      # Without this check, a short outage would turn all waiting jobs into dead letters.
+      def database_error
+        return unless defined?(ActiveRecord::Base)
+
+        ActiveRecord::Base.connection_pool.with_connection(&:verify!)
+        nil
+      rescue StandardError => e
+        e
+      end
 
       def outcome(message)
         return { outcome: "ready" } if message["probe"]
@@ -110,13 +128,13 @@ module Insi
         failure("retry", e)
       end
 
-      # Active Job has applied retry_on and discard_on, so an exception that arrives here is final.
+      # Active Job has applied retry_on and discard_on, so only an outage earns another attempt.
       def perform(data, queue)
         Thread.current[:insi_attempt] = Attempt.new(data["job_id"], queue, [])
         ActiveJob::Base.execute(data)
         { outcome: "done", do: Insi.attempt.calls }
       rescue StandardError, ScriptError, SystemStackError => e
-        failure("fail", e)
+        failure(e.is_a?(Unavailable) || database_error ? "retry" : "fail", e)
       ensure
         Thread.current[:insi_attempt] = nil
       end

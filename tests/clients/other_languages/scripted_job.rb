@@ -14,5 +14,13 @@ class ScriptedJob < ActiveJob::Base
 
     sleep 0.1 while step == "wait" && !File.exist?("continue")
     BillOrderJob.perform_later("next") if step == "push"
+    lose_database if step == "outage" && !File.exist?("continue")
+  end
+
+  def lose_database
+    File.delete("shop.sqlite")
+    Dir.mkdir("shop.sqlite")
+    ActiveRecord::Base.connection_pool.disconnect!
+    ActiveRecord::Base.connection.execute("SELECT 1")
   end
 end

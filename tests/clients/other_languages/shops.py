@@ -58,6 +58,13 @@ class Shop(Shell):
     def work(self, queue="default"):
         self.start(self.work_command(queue))
 
+    def work_until_warned(self, warning):
+        """Starts an insic that sends one job at a time."""
+        log = self.folder / "insic.log"
+        log.touch()
+        self.start(self.work_command().replace("--jobs 2", "--jobs 1") + f" 2>{log}")
+        until(lambda: warning in log.read_text(), "insic warns", 60, 0.05)
+
     def post(self, path, body, port=None, **headers):
         """Returns the status."""
         headers |= {"Content-Type": "application/json", "X-Forwarded-Proto": "https"}

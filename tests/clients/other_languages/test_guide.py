@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import textwrap
 from contextlib import closing
 
 import pytest
@@ -12,7 +13,7 @@ from harness.client import expect
 from harness.shell import examples, scripts
 from harness.wait import until
 
-from .shops import GUIDE, Rails, wait_listening
+from .shops import EXAMPLES, GUIDE, Rails, wait_listening
 
 
 def test_the_first_steps_make_a_key_with_a_prefix(plain, shared):
@@ -40,8 +41,14 @@ def test_the_lines_to_add_are_those_of_the_example(shop, framework):
 
 
 def test_calls(shop):
-    (code,) = scripts(GUIDE, shop.language, "Writing once through a failover")
+    code = scripts(GUIDE, shop.language, "Writing once through a failover")[0]
     assert shop.evaluate(code).strip() == "1"
+
+
+def test_the_function_that_writes_once_is_that_of_the_adapter():
+    _, function = scripts(GUIDE, "php", "Writing once through a failover")
+    adapter = EXAMPLES / "laravel/app/Insi/InsiServiceProvider.php"
+    assert textwrap.indent(function, "    ") in adapter.read_text()
 
 
 def test_a_token_for_a_browser_cannot_push(shop, shared):

@@ -24,6 +24,7 @@ def database(shop):
         "<?php return ['default' => 'sql', 'connections' => "
         f"['sql' => ['driver' => 'sqlite', 'database' => '{path}']]];"
     )
+    shop.env["DB_CONNECTION"] = "sql"
     config = shop.folder / "config/queue.php"
     failed = "'database-uuids', 'database' => 'sql', 'table' => 'failed_jobs'"
     config.write_text(config.read_text().replace("'null'", failed))
@@ -98,19 +99,35 @@ def test_a_queue_is_counted_and_cleared(shop):
     assert printed == "021030"
 
 
-def test_jobs_wait_during_maintenance(shop):
+@pytest.mark.parametrize("options", ["{}", '{"retry":1}'])
+def test_jobs_wait_during_maintenance(shop, options):
+    shop.run(f"mkdir -p storage/framework && echo '{options}' >down")
+    shop.evaluate("Scripted::dispatch(['down']); dispatch(new Scripted(['ok'], tries: 1));")
     shop.serve()
-    shop.run("touch insic.log && mkdir -p storage/framework")
-    shop.start(shop.work_command() + " 2>insic.log")
-    shop.order("before")
-    shop.wait_drained()
-    shop.run("""echo '{"retry":1}' >down && mv down storage/framework""")
-    shop.evaluate("dispatch(new Scripted(['ok'], tries: 1));")
-    until(lambda: "503" in (shop.folder / "insic.log").read_text(), "insic warns")
-    assert not shop.words("ran")
+    shop.work_until_warned("503")
+    assert shop.words("ran") == ["down"]
     shop.run("rm storage/framework/down")
     shop.wait_drained()
-    assert shop.words("acked") == ["ok"]
+    assert shop.words("acked") == ["down", "ok"]
+
+
+def test_jobs_wait_while_the_database_is_down(database, shop):
+    shop.evaluate("Scripted::dispatch(['outage']); dispatch(new Scripted(['ok'], tries: 1));")
+    shop.serve()
+    shop.work_until_warned("database is down")
+    assert shop.words("ran") == ["outage"]
+    shop.run("mv away shop.sqlite")
+    shop.wait_drained()
+    assert shop.words("acked") == ["outage", "ok"]
+
+
+def test_nginx_tells_a_crash_from_a_job_that_never_arrived(shop):
+    server = shop.serve()
+    shop.evaluate("Scripted::dispatch(['crash']);")
+    job = shop.api.pop("shop:default", lease=600).json
+    assert shop.post("/insi/jobs", job, Authorization=f"Bearer {SECRET}") == 502
+    shop.kill(server)
+    until(lambda: shop.post("/insi/jobs", job) == 503, "all of PHP-FPM has ended")
 
 
 def test_the_public_server_hides_the_route(shop):

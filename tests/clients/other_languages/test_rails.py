@@ -5,6 +5,7 @@ import json
 import pytest
 
 from harness.client import expect
+from harness.wait import until
 
 from .shops import SECRET, Rails
 
@@ -61,3 +62,25 @@ def test_a_job_of_a_newer_deploy_is_retried(working):
     working.wait_drained()
     assert working.counts()["failed"] == 2
     assert "NewJob" in working.jobs("default.dead")[0]["error"]
+
+
+def test_jobs_wait_while_the_database_is_down(shop):
+    shop.run("""sed -i '/active_job.railtie/a require "active_record/railtie"' config/app*.rb""")
+    shop.env["DATABASE_URL"] = "sqlite3:shop.sqlite"
+    shop.run("touch shop.sqlite")
+    shop.evaluate("%w[outage ok].each { ScriptedJob.perform_later(_1) }")
+    shop.serve()
+    shop.work_until_warned("database is down")
+    assert (shop.words("ran"), shop.jobs("default.dead")) == (["outage"], [])
+    shop.run("touch continue && rmdir shop.sqlite")
+    shop.wait_drained()
+    assert sorted(shop.words("acked")) == ["ok", "outage"]
+
+
+def test_a_job_that_cannot_reach_the_cluster_is_retried(shop):
+    shop.evaluate("ScriptedJob.perform_later('ok')")
+    shop.work()
+    shop.env["INSI_ENDPOINT"] = f"http://127.0.0.1:{shop.cluster.ports.take()}"
+    shop.serve()
+    until(lambda: shop.counts()["failed"], "an attempt fails", 90, 0.05)
+    assert not shop.jobs("default.dead")

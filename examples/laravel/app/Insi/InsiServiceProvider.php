@@ -25,6 +25,7 @@ use Illuminate\Queue\ManuallyFailedException;
 use Illuminate\Queue\Queue;
 use Illuminate\Queue\QueueManager;
 use Illuminate\Queue\WorkerOptions;
+use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\Route;
 use Illuminate\Support\ServiceProvider;
 use Illuminate\Support\Str;
@@ -327,6 +328,9 @@ final class InsiController
         if (! hash_equals($secret, (string) $request->bearerToken())) {
             return new JsonResponse('wrong INSI_POST_SECRET', 401);
         }
+        if ($error = $this->databaseError($settings['database'] ?? null)) {
+            return new JsonResponse("the database is down: $error", 503, ['Retry-After' => '1']);
+        }
         $message = json_decode($request->getContent(), true, flags: JSON_THROW_ON_ERROR);
         if (isset($message['probe'])) {
             return new JsonResponse(['outcome' => 'ready']);
@@ -351,6 +355,20 @@ final class InsiController
             if ($printed = ob_get_clean()) {
                 info("Job {$job->getJobId()} printed: $printed");
             }
+        }
+    }
+
+    /** Without this check, a short outage would use up the tries of all waiting jobs. */
+    private function databaseError(?string $connection): ?string
+    {
+        try {
+            if ($connection) {
+                DB::connection($connection)->selectFromWriteConnection('SELECT 1');
+            }
+
+            return null;
+        } catch (Throwable $error) {
+            return mb_scrub($error->getMessage());
         }
     }
 
