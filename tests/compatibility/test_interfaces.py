@@ -2,8 +2,8 @@
 an old and a new tree, and returns the breaking changes.
 
 griffe compares Python, apidiff Go, typescript.mjs TypeScript, and oasdiff HTTP. For generated
-clients, operation ids, schema names and the order of parameters must stay too. Settings, flags,
-metrics, log events and error types are compared by their names in the reference.
+clients, operation ids, schema names, return types and the order of parameters must stay too.
+Settings, flags, metrics, log events and error types are compared by their names in the reference.
 """
 
 import json
@@ -102,6 +102,11 @@ def generated_clients(old, new):
             common = operations.pop("parameters", [])
             for method, operation in operations.items():
                 yield f"{method} {path} is {operation['operationId']}"
+                response = operation["responses"].get("200", {})
+                if "$ref" in response:
+                    response = components["responses"][response["$ref"].split("/")[-1]]
+                for name in re.findall(r"#/components/schemas/(\w+)", str(response.get("content"))):
+                    yield f"{method} {path} returns {name}"
                 for index, parameter in enumerate(common + operation.get("parameters", [])):
                     if "$ref" in parameter:
                         parameter = components["parameters"][parameter["$ref"].split("/")[-1]]
@@ -133,6 +138,7 @@ PLANTED = [
     (typescript, "clients/js/src/transaction.ts", "delay?:", "after?:"),
     (http, OPENAPI, "/append:", "/concat:"),
     (generated_clients, OPENAPI, "Prefer]", "IfMatch, *Prefer]"),
+    (generated_clients, OPENAPI, "Indexed}", "Keyed}"),
     (reference, "docs/reference/metrics.md", "insi_http_connections", "insi_connections"),
 ]
 
@@ -143,4 +149,4 @@ def test_a_planted_break_is_named(tmp_path, compare, files, before, after):
     shutil.copytree(RELEASED / folder, tmp_path / folder, symlinks=True)
     for file in tmp_path.glob(files):
         file.write_text(file.read_text().replace(before, after))
-    assert before.strip("?:]") in "\n".join(compare(RELEASED, tmp_path))
+    assert before.strip("?:]}") in "\n".join(compare(RELEASED, tmp_path))

@@ -191,7 +191,17 @@ components:
       required: [key, value]
       properties: {key: *Key, value: *Value, encoding: *Encoding}
     Indexed: &Indexed
-      {type: object, required: [index], properties: {index: *Index, ignored: *Ignored}}
+      type: object
+      required: [index]
+      properties:
+        index: *Index
+        ignored: *Ignored
+        cancelled: &cancelled  # a schema of its own would change a return type of generated clients
+          type: boolean
+          description: >-
+            Only for `/queue/batch/cancel`: whether the batch is now cancelled. If not, it had ended
+            before.
+          x-since: 1.1.0
     Done:  # nothing refers to it, but generated clients have its name
       type: object
       properties: &done
@@ -1790,21 +1800,7 @@ paths:
       tags: [queues]
       summary: Remove the open parts of a batch, and end it
       requestBody: *key_body
-      responses:
-        <<: *write_results
-        '200':
-          <<: *applied
-          content:
-            application/json:
-              schema:
-                title: CancelResponse
-                allOf: [*Indexed]
-                properties:
-                  cancelled: &cancelled
-                    type: boolean
-                    description: Whether the batch is now cancelled. If not, it had ended before.
-                    x-since: 1.1.0
-        '404': *NotFound
+      responses: {<<: *write_results, '404': *NotFound}
   /queue/batch/delete:
     post:
       <<: *write
