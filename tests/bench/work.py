@@ -127,9 +127,7 @@ def measure(cluster: Cluster, stack: ExitStack, options: argparse.Namespace) -> 
     folder, ports = stack.enter_context(tempfile.TemporaryDirectory()), Ports()
     stack.callback(ports.release)
     routes = {"http": ports.take(), "https": ports.take()}
-    stack.enter_context(
-        running(NGINX, "-p", folder, "-c", configure_route(Path(folder), **routes))
-    )
+    stack.enter_context(running(NGINX, "-p", folder, "-c", configure_route(Path(folder), **routes)))
     client = stack.enter_context(closing(cluster.tenant("bench")))
     os.environ.update(
         INSI_ENDPOINT=f"http://127.0.0.1:{cluster.nodes[0].http_port}", INSI_API_KEY=client.token
