@@ -18,8 +18,11 @@ size_t head_on_line(char *line, size_t size, size_t count, void *arg)
 {
     struct head *head = arg;
     size_t len = size * count;
+    head->bytes += len;
+    if (head->bytes > HEAD_BYTES_MAX)
+        return 0;
     if (len > 5 && memcmp(line, "HTTP/", 5) == 0) /* an interim response may have come before */
-        *head = (struct head){0};
+        *head = (struct head){.bytes = head->bytes};
     while (len > 0 && isspace((unsigned char)line[len - 1]))
         len--;
     for (enum head_field field = 0; field < HEAD_FIELD_COUNT; field++) {

@@ -9,6 +9,8 @@
 
 #include "base/missing.h"
 
+#define HEAD_BYTES_MAX (1u << 20) /* libcurl stores trailers, and some versions have no limit */
+
 enum head_field {
     HEAD_RETRY,
     HEAD_PREFERENCE,
@@ -21,6 +23,7 @@ enum head_field {
 };
 
 struct head {
+    size_t bytes; /* of all lines; above HEAD_BYTES_MAX, the request fails */
     char values[HEAD_FIELD_COUNT][MISSING_LIST_BYTES]; /* the longest of them; "": missing */
 };
 

@@ -253,8 +253,12 @@ static struct curl_slist *http_headers(const struct http_request *request,
  * header without an end exceeds a buffer of libcurl. */
 static bool http_is_malformed(CURLcode code, const char *text)
 {
+#if LIBCURL_VERSION_NUM >= 0x080600 /* 8.6 */
+    if (code == CURLE_TOO_LARGE)
+        return true;
+#endif
     return code == CURLE_WEIRD_SERVER_REPLY || code == CURLE_UNSUPPORTED_PROTOCOL ||
-           code == CURLE_OUT_OF_MEMORY ||
+           code == CURLE_OUT_OF_MEMORY || code == CURLE_BAD_CONTENT_ENCODING ||
            (code == CURLE_RECV_ERROR && (strstr(text, "chunk") || strstr(text, "headers")));
 }
 
@@ -268,7 +272,9 @@ static void http_explain(struct insic_http *http, CURLcode code, struct http_ans
     answer->is_down = code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_CONNECT;
     answer->is_untrusted = code == CURLE_PEER_FAILED_VERIFICATION;
     answer->is_malformed = http_is_malformed(code, text);
-    if (code == CURLE_WRITE_ERROR)
+    if (http->head.bytes > HEAD_BYTES_MAX)
+        snprintf(answer->problem, sizeof(answer->problem), "the response has too many headers");
+    else if (code == CURLE_WRITE_ERROR)
         snprintf(answer->problem, sizeof(answer->problem), "the response is larger than %zu MiB",
                  http->options.answer_bytes_max >> 20);
     else

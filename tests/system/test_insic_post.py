@@ -84,6 +84,7 @@ def test_a_request_has_the_job_and_the_secret_but_not_the_key(work, api, route, 
 
 
 def test_no_other_response_acks_or_writes(work, api, route):
+    trailer = b"A: " + b"b" * 1000 + b"\r\n"
     failures = {
         'HTTP 200 without an "outcome" in valid JSON: <h1>Please sign in': LOGIN,
         "HTTP 204": Answer(204, b""),
@@ -102,6 +103,8 @@ def test_no_other_response_acks_or_writes(work, api, route):
         '"error" is not a string': answer(outcome="retry", error=[]),
         "not valid HTTP": Answer(200, DONE.body, {"Content-Length": "many"}),
         "is not valid HTTP": Answer(200, b"zz\r\n", {"Transfer-Encoding": "chunked"}),
+        "HTTP": Answer(200, b"x", {"Transfer-Encoding": "unknown"}),
+        "headers": Answer(200, b"0\r\n" + trailer * 2000, {"Transfer-Encoding": "chunked"}),
         '"more": [{}, {}': answer(outcome="done", more=[{}] * 300_000),
         "invalid syntax": Answer(200, b'{"outcome":"done","do":[,]}'),
         "larger than 16 MiB": Answer(pieces=itertools.repeat(b" " * 65536)),
