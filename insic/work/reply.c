@@ -176,13 +176,48 @@ void reply_read(struct route_reply *reply, bool is_probe)
     reply_quote(reply, buf_slice(&answer->body), true);
 }
 
+/* ---- the secret ---- */
+
+/* The length of the escape of JSON, HTML or a URL with which the text begins; 0: none. */
+static size_t reply_escape_length(const char *text)
+{
+    if (text[0] == '\\' && ispunct((unsigned char)text[1]))
+        return 2;
+    if (strncmp(text, "\\u00", 4) == 0 && text[4] && text[5])
+        return 6;
+    if (text[0] == '%' && isxdigit((unsigned char)text[1]) && isxdigit((unsigned char)text[2]))
+        return 3;
+    if (text[0] != '&')
+        return 0;
+    size_t len = 1;
+    while (text[len] == '#' || isalnum((unsigned char)text[len]))
+        len++;
+    return text[len] == ';' ? len + 1 : 0;
+}
+
+/* How many bytes at the beginning of the text quote this piece; 0: they do not. Any escape may
+ * stand for any punctuation. */
+static size_t reply_match_piece(const char *text, const char *piece)
+{
+    size_t len = 0;
+    for (size_t i = 0; i < REPLY_PIECE_BYTES; i++) {
+        const size_t escape =
+            ispunct((unsigned char)piece[i]) ? reply_escape_length(text + len) : 0;
+        if (escape == 0 && text[len] != piece[i]) /* the secret itself may contain an escape */
+            return strncmp(text, piece, REPLY_PIECE_BYTES) == 0 ? REPLY_PIECE_BYTES : 0;
+        len += escape > 0 ? escape : 1;
+    }
+    return len;
+}
+
 void reply_hide_secret(char *text, const char *secret)
 {
-    const size_t len = strlen(text), secret_len = strlen(secret);
-    for (size_t at = 0, hidden_end = 0; at < len; at++) {
-        if (len - at >= REPLY_PIECE_BYTES &&
-            memmem(secret, secret_len, text + at, REPLY_PIECE_BYTES))
-            hidden_end = at + REPLY_PIECE_BYTES;
+    const size_t secret_len = strlen(secret);
+    for (size_t at = 0, hidden_end = 0; text[at]; at++) {
+        for (size_t from = 0; from + REPLY_PIECE_BYTES <= secret_len; from++) {
+            const size_t end = at + reply_match_piece(text + at, secret + from);
+            hidden_end = MAX(hidden_end, end);
+        }
         if (at < hidden_end)
             text[at] = '*';
     }

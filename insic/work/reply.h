@@ -44,7 +44,7 @@ void reply_read(struct route_reply *reply, bool is_probe);
 bool reply_has_outcome(const struct route_reply *reply);
 
 /* Replaces the secret in a text by asterisks. Error pages escape or shorten what they quote, so
- * that includes its pieces of eight bytes or more. */
+ * that includes its pieces of eight bytes or more, with or without escapes. */
 void reply_hide_secret(char *text, const char *secret);
 
 #endif

@@ -59,7 +59,7 @@ static void try_reply(struct slice input)
     CHECK(reply.delay_ms <= LIMIT_QUEUE_DELAY_MS && reply.problem[0]);
     if (reply.kind == REPLY_DONE)
         check_calls(input, reply.calls);
-    reply_hide_secret(reply.problem, "0123456789abcdef");
+    reply_hide_secret(reply.problem, "0+2/4&6789abcde=");
     CHECK(!strstr(reply.problem, "456789ab"));
     http_answer_fini(&reply.answer);
 }

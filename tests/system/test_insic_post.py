@@ -1,9 +1,11 @@
 """`insic work --post` sends jobs to a route, and acks only those that the route calls done."""
 
+import html
 import itertools
 import signal
 import threading
 import time
+import urllib.parse
 from pathlib import Path
 
 import pytest
@@ -187,6 +189,21 @@ def test_no_error_shows_the_secret(work, api, route):
     run = finish(work("--burst"))
     for text in (run.error, *map(errors(api).get, route.script)):
         assert "****" in text and SECRET[:8] not in text and SECRET[-8:] not in text
+
+
+def test_escapes_do_not_reveal_the_secret(work, api, route, insic):
+    secret = insic.environment["INSI_POST_SECRET"] = "Zq8+N2x/0p&R7'wT%4k\\Y6="
+    quotes = [
+        secret,
+        html.escape(secret),
+        urllib.parse.quote(secret, safe=""),
+        secret.replace("\\", "\\\\").replace("/", "\\/").replace("&", "\\u0026"),
+    ]
+    route.tokens = lambda token: token == secret
+    route.usual = lambda job: Answer(500, f"<{job['value']}> & 5%".encode())
+    fill(api, *quotes, **ONCE)
+    finish(work("--burst"))
+    assert errors(api) == {quote: f"HTTP 500: <{'*' * len(quote)}> & 5%" for quote in quotes}
 
 
 # ---- do
