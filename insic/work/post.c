@@ -14,6 +14,7 @@
 #define POST_TRUST_MS 1000    /* after an outcome, a job needs no probe for this long */
 #define POST_REST_MS 1000     /* after a 429 */
 #define POST_QUIET_MS 600000  /* after this time without a 429, the next one is reported again */
+#define POST_TURN_TIMES 5     /* a rate limiter lets a request pass within this many refusal_ms */
 #define POST_CHECK_TRIES 3    /* of a probe with a wrong secret */
 #define POST_CHECK_POLL_MS 50 /* while another slot sends those */
 #define POST_LINE_BYTES 300   /* of a problem, in a message */
@@ -22,6 +23,7 @@ struct post_pool { /* in memory that all slots share */
     /* A bit for each class of statuses with which probes have failed since one has passed. */
     _Atomic unsigned failures;
     _Atomic uint64_t quiet_until_ms; /* boot time until which a 429 is not reported */
+    _Atomic uint64_t outcome_ms;     /* boot time of the last outcome */
     _Atomic bool has_reported_unused;
     _Atomic bool is_checking, is_checked; /* that the route refuses wrong secrets */
 };
@@ -73,6 +75,8 @@ static void post_learn(struct post *post, const struct route_reply *reply)
 {
     post->is_ready = reply_has_outcome(reply);
     post->trusted_until_ms = clock_boot_ms() + POST_TRUST_MS;
+    if (post->is_ready)
+        atomic_store(&post->pool->outcome_ms, clock_boot_ms());
 }
 
 static enum reply_kind post_probe(struct post *post)
@@ -242,6 +246,8 @@ static int post_settle(struct post *post, struct route_reply *reply)
 /* A job that an outage has failed must not fail again in a slot that has not met the outage yet. */
 static bool post_may_send(struct post *post)
 {
+    if (post->trusted_until_ms == CHILD_NEVER) /* see post_throttle */
+        return true;
     if (clock_boot_ms() < post->trusted_until_ms && atomic_load(&post->pool->failures) == 0)
         return true;
     return post_probe(post) == REPLY_READY && !child_is_stopping() &&
@@ -249,13 +255,21 @@ static bool post_may_send(struct post *post)
 }
 
 /* Maintenance refuses probes too. So a 503 comes from a rate limiter if a probe passes right after
- * it, or has passed between two of them. There, probes could otherwise take every turn. */
+ * it, or has passed between two of them. There, probes could otherwise take every turn. But if
+ * nothing passes for long, maintenance has begun meanwhile. */
+static bool post_meets_limiter(struct post *post)
+{
+    const uint64_t until_ms =
+        atomic_load(&post->pool->outcome_ms) + POST_TURN_TIMES * post->work->refusal_ms;
+    return (post->was_unavailable && clock_boot_ms() < until_ms) || post_probe(post) == REPLY_READY;
+}
+
 static void post_send(struct post *post, struct route_reply *reply)
 {
     route_send_job(&post->route, reply);
     post_learn(post, reply);
     const bool is_unavailable = reply->kind == REPLY_UNAVAILABLE;
-    if (is_unavailable && (post->was_unavailable || post_probe(post) == REPLY_READY))
+    if (is_unavailable && post_meets_limiter(post))
         reply->kind = REPLY_THROTTLED;
     post->was_unavailable = is_unavailable;
 }

@@ -24,10 +24,10 @@ struct work { /* one slot; zeroed before first use */
     /* for the delivery */
     json_t *job; /* the response to its pop; NULL: none */
     struct lease lease;
+    uint64_t refusal_ms; /* a minute, unless a test shortens it */
 
     /* private to slot.c */
     struct work_pool *pool;
-    uint64_t refusal_ms;        /* WORK_REFUSAL_MS, unless a test shortens it */
     uint64_t settings_until_ms; /* boot time until which the lease counts as that of the queue */
     bool is_limited;            /* the last empty pop was due to a rate limit */
     int error;                  /* of the thread that takes a job */

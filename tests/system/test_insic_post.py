@@ -334,6 +334,36 @@ def test_probes_do_not_take_all_turns_of_a_rate_limiter(work, api, route, limit)
         assert running.end(signal.SIGTERM).error.count("limits its rate") == 1
 
 
+@pytest.mark.extra
+def test_the_probes_of_other_slots_do_not_starve_a_limited_one(work, api, route):
+    respond, turn = route.respond, threading.Lock()
+
+    def limit(asked):
+        if asked.token == SECRET:
+            if not turn.acquire(blocking=False):
+                return Answer(503, headers={"Retry-After": "1"})
+            threading.Timer(1.5, turn.release).start()
+        return respond(asked)
+
+    route.respond = limit
+    fill(api, *"abcdefghijkl", **ONCE)
+    with work("--jobs", "5"):
+        until(lambda: api.queue_length("q").json["completed"], "a job gets a turn", 60, 0.2)
+
+
+@pytest.mark.slow
+def test_maintenance_that_began_like_a_rate_limiter_stops_the_pops(work, api, route, insic):
+    insic.environment["INSI_TEST_REFUSAL_PATIENCE"] = "1"
+    route.usual = MAINTENANCE
+    fill(api, "first")
+    with work() as running:
+        running.wait_error("limits its rate")
+        route.outage = MAINTENANCE
+        fill(api, *"abcdefghij")
+        running.wait_error("is not ready")
+        assert api.queue_length("q").json["length"] >= 4
+
+
 @pytest.mark.parametrize(
     "outage, advice",
     [
