@@ -54,9 +54,12 @@ export class Lease {
     return this.#terms.ttl;
   }
 
-  /** The seconds that a further extension needs, so that it does not undo one by `extend`. */
+  /**
+   * The seconds that a further extension needs, so that it does not undo one by `extend`. They are
+   * rounded up, or each `extend` of a loop would have to wait for slightly shorter commits.
+   */
   get length(): number {
-    return Math.max(this.ttl, this.#extendedEnd - now());
+    return Math.max(this.ttl, Math.ceil(this.#extendedEnd - now()));
   }
 
   /** Whether too little time is certain for a renewal in the background, as after a long wait. */

@@ -597,6 +597,30 @@ describe("workers", () => {
     expect((await queue.item(job?.id ?? ""))?.due).toBeGreaterThan(500);
   });
 
+  test("an extend for each item is sent once, although commits are in flight", async () => {
+    let extensions = 0;
+    const db = client({
+      fetch(url, init) {
+        if (url.endsWith("/queue/extend")) extensions++;
+        return fetch(url, init);
+      },
+    });
+    const queue = db.queue("extended often");
+    await queue.push("x");
+    const job = await queue.pop();
+    if (!job) throw new Error("the queue is empty");
+    let time = performance.now();
+    const clock = vi.spyOn(performance, "now").mockImplementation(() => time);
+    try {
+      await job.extend(60);
+      time += 100;
+      await Promise.all([db.tx().holds(job).commit(), job.extend(60)]);
+    } finally {
+      clock.mockRestore();
+    }
+    expect(extensions).toBe(2);
+  });
+
   test("the calls of a job that was returned never happen", async () => {
     const db = client();
     await db.queue("returned").push("x");
