@@ -387,11 +387,12 @@ def test_the_child_of_a_fork_does_not_wait_for_a_commit_of_its_parent(db, monkey
     interrupt_a_hold(db, monkeypatch, interrupt)
 
 
-def test_an_extension_that_cannot_wait_for_a_commit_is_not_trusted(db, monkeypatch):
+def test_an_extension_that_interrupts_a_commit_is_repeated_after_it(db, monkeypatch):
     async def post(session, path, encode, is_traced):
         async def interrupted(has_context):
             body = await encode(has_context)
             job.extend(3000)  # as a signal handler would
+            assert lease.left <= 100 and not lease.is_due
             return body
 
         return await original(session, path, interrupted, is_traced)
@@ -399,12 +400,11 @@ def test_an_extension_that_cannot_wait_for_a_commit_is_not_trusted(db, monkeypat
     original, queue = insi._tx.post_with_context, db.queue("q", lease=100)
     queue.push("x")
     job = queue.pop()
+    lease = job._inner._lease
     monkeypatch.setattr("insi._tx.post_with_context", post)
     db.tx().holds(job).commit()
-    lease = job._inner._lease
-    assert lease.left <= 100 and not lease.is_due
-    run(lease.renew(None, 20))
-    assert lease.left > 2000 and queue.item(job.id).due > 2000
+    until(lambda: lease.left > 2000)
+    assert queue.item(job.id).due > 2000
 
 
 def test_a_renewal_in_flight_does_not_undo_an_extension(db, monkeypatch):

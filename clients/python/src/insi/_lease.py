@@ -10,7 +10,7 @@ from ._net.outages import is_outage
 from ._net.request import Request, write_request
 from ._net.runtime import Flag, Task, log, now
 from ._net.session import ATTEMPT_TIMEOUT, Reply, Session, backoff
-from ._turns import Pending, able_to_end
+from ._turns import Pending, able_to_end, interrupts_any
 from ._values import Duration, Json, seconds
 
 _SHORTEST_ATTEMPT = 0.25  # otherwise no renewal of a very short lease would ever succeed
@@ -177,6 +177,18 @@ class Lease:
         await self.renew(ttl, self._session.timeout)
         if self._certain_ttl >= ttl:
             return
+        if interrupts_any(self._session, self._extensions):
+            self._session.runtime.spawn_optional(self._repeat_in_background(ttl))
+        else:
+            await self._repeat(ttl)
+
+    async def _repeat_in_background(self, ttl: float) -> None:
+        try:
+            await self._repeat(ttl)
+        except errors.Error as error:
+            self._log_failure(error)
+
+    async def _repeat(self, ttl: float) -> None:
         await self._join_extensions(shorter_than=ttl)
         try:
             await self.renew(None, self._session.timeout)
@@ -203,12 +215,15 @@ class Lease:
                 failures = 0
             except errors.Error as error:
                 failures += 1
-                if not (self._is_returned or self._is_loss_logged):
-                    self._is_loss_logged = self.is_revoked
-                    log.warning("cannot renew %s: %r", self.name, error)
+                self._log_failure(error)
         if not (failures or self._is_returned or self.is_revoked):
             cause = "the process was paused, or code has held the GIL or blocked the event loop"
             log.warning("the renewal of %s came too late: %s", self.name, cause)
+
+    def _log_failure(self, error: errors.Error) -> None:
+        if not (self._is_returned or self._is_loss_logged):
+            self._is_loss_logged = self.is_revoked
+            log.warning("cannot renew %s: %r", self.name, error)
 
     async def _join_extensions(self, shorter_than: float = math.inf) -> None:
         lengths = self._extensions.copy()

@@ -25,17 +25,26 @@ class Pending:
 PendingT = TypeVar("PendingT", bound=Pending)
 
 
+def interrupts_any(session: Session, calls: dict[PendingT, Any]) -> bool:
+    """Whether the caller is a signal handler that runs within one of the calls."""
+    if session.runtime.can_cancel:  # tasks share their thread
+        return False
+    pid, thread = os.getpid(), threading.get_ident()
+    return any(call.thread == thread and call.pid == pid for call in calls.copy())
+
+
 def able_to_end(session: Session, calls: dict[PendingT, Any]) -> Reversible[PendingT]:
     """The calls that can end while the caller waits.
 
     Those of a fork's parent cannot. Nor can one that a signal handler has interrupted in this
     thread, and the others may be waiting for that one.
     """
-    if not calls or session.runtime.can_cancel:  # tasks share their thread
+    if not calls or session.runtime.can_cancel:
         return calls
-    pid, thread = os.getpid(), threading.get_ident()
-    own = [call for call in calls.copy() if call.pid == pid]
-    return [] if any(call.thread == thread for call in own) else own
+    if interrupts_any(session, calls):
+        return []
+    pid = os.getpid()
+    return [call for call in calls.copy() if call.pid == pid]
 
 
 class Turn(Pending):
