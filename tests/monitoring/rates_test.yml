@@ -37,7 +37,20 @@ tests:
         values: 7x83
       - series: 'insi_queue_failed_total{instance="a",scope="s",queue="daily failures"}'
         values: 0x11 100x71
+      # For 90 minutes, all jobs are postponed again and again, so none is ready.
+      - series: 'insi_queue_items{instance="a",scope="s",queue="postponed",state="ready"}'
+        values: 0x83
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="postponed"}'
+        values: 15 0 15 0 15 0 15 0 15 0 15 0 15 0 15 0 15 0 0x65
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="postponed"}'
+        values: 7x18 8x64
       # The others are healthy, or have another alert.
+      - series: 'insi_queue_items{instance="a",scope="s",queue="briefly postponed",state="ready"}'
+        values: 0x83
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="briefly postponed"}'
+        values: 0x23 15 0 15 0 15 0 15 0 0x51
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="briefly postponed"}'
+        values: 7x31 8x51
       - series: 'insi_queue_items{instance="a",scope="s",queue="busy",state="ready"}'
         values: 9x83
       - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="busy"}'
@@ -103,6 +116,7 @@ tests:
           - {labels: '{queue="cured"}', value: 1}
           - {labels: '{queue="hourly pauses"}', value: 1}
           - {labels: '{queue="daily failures"}', value: 1}
+          - {labels: '{queue="postponed"}', value: 1}
     alert_rule_test:
       - {eval_time: 55m, alertname: InsiQueueCompletesNothing, exp_alerts: []}
       - eval_time: 3h

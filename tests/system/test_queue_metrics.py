@@ -51,7 +51,7 @@ def test_limited_queues_have_their_own_places_which_tenants_share(cluster, opera
     add_dead_letter(operator, "payments")
     expect(operator.queue_new("idle", rate_limit=1, rate_per=1), 200)
     expect(operator.queue_new("texts", pause_for=600), 200)
-    expect(operator.push("texts", "v"), 200)
+    expect(operator.push("texts", "v", delay=600), 200)
     names, omitted, unmonitored = scrape(operator)
     assert names >= {"hooks/0118", "payments", "texts"} and (omitted, unmonitored) == (1, 0)
 

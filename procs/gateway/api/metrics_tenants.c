@@ -320,7 +320,7 @@ static enum metrics_queue_class metrics_classify_queue(const struct queue_view *
 {
     const bool is_old = MAX(state->oldest_ms, state->oldest_blocked_ms) >= METRICS_OLD_MS;
     const bool is_limited =
-        state->ready > 0 && (queue->rate.limit != 0 || queue->pause_end_ms != 0);
+        state->ready + state->delayed > 0 && (queue->rate.limit != 0 || queue->pause_end_ms != 0);
     const bool is_excused = is_limited && (state->resumes_in_ms > 0 || state->leased > 0);
     if (has_lost_jobs || (is_old && !is_excused))
         return METRICS_CLASS_URGENT;

@@ -194,14 +194,20 @@ groups:
       # InsiQueueStalled excuses a queue that a limit or a pause_for holds back. Here its turns keep
       # coming, but no job succeeds. One long wait is no fault, so long waits count only after
       # several failures, or when three have begun (the gauge has risen). A long job is left to
-      # InsiJobHangs. The ranges of 5m bridge the scrapes that have omitted the queue.
+      # InsiJobHangs. The ranges of 5m bridge the scrapes that have omitted the queue. Postponed
+      # jobs are not ready, so an hour of repeated waits counts as a backlog too.
       - alert: InsiQueueCompletesNothing
         expr: >-
           max by (job, cluster, namespace, service, scope, queue) (
             max_over_time(insi_queue_resumes_in_seconds[30m]) > 0
             and max_over_time(insi_queue_completed_total[5m])
               == max_over_time(insi_queue_completed_total[5m] offset 1h)
-            and ignoring (state) min_over_time(insi_queue_items{state="ready"}[1h]) > 0
+            and ignoring (state) (
+              min_over_time(insi_queue_items{state="ready"}[1h]) > 0
+              or changes(insi_queue_resumes_in_seconds[1h])
+                  - resets(insi_queue_resumes_in_seconds[1h]) >= 3
+                and max_over_time(insi_queue_resumes_in_seconds[10m] offset 1h) > 0
+            )
             and (
               max_over_time(insi_queue_resumes_in_seconds[1h]) < 1200
               or insi_queue_failed_total - insi_queue_failed_total offset 1h >= 5
