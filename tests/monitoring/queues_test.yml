@@ -285,3 +285,20 @@ tests:
                 Its final job may not have run. Its scope is s. See "A batch was not deleted" in
                 docs/operations/runbook.md.
       - {eval_time: 181m, alertname: InsiBatchNotDeleted, exp_alerts: []}
+
+  # Queues are left out for half an hour, and later for two hours. Node b then falls behind.
+  - interval: 5m
+    input_series:
+      - {series: 'insi_queues_unmonitored{job="insi",instance="a"}', values: "20x6 0 20x24 0x3"}
+      - {series: 'insi_queues_unmonitored{job="insi",instance="b"}', values: "20x6 0 20x28"}
+    alert_rule_test:
+      - {eval_time: 90m, alertname: InsiQueuesUnmonitored, exp_alerts: []}
+      - eval_time: 110m
+        alertname: InsiQueuesUnmonitored
+        exp_alerts:
+          - exp_labels: {severity: warning, job: insi}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#the-alerts-miss-some-queues
+              summary: The alerts of INSI cannot see 20 queues
+              description: See "The alerts miss some queues" in docs/operations/runbook.md.
+      - {eval_time: 170m, alertname: InsiQueuesUnmonitored, exp_alerts: []}

@@ -304,6 +304,16 @@ groups:
             It has expire_after, and no dead-letter queue. Its scope is {{ $labels.scope }}. See
             "Jobs expire and are deleted" in docs/operations/runbook.md.
 
+      # The alerts above see only queues that have series of their own.
+      - alert: InsiQueuesUnmonitored
+        expr: min by (job, cluster, namespace, service) (insi_queues_unmonitored) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#the-alerts-miss-some-queues
+          summary: "The alerts of INSI cannot see {{ $value }} queues"
+          description: See "The alerts miss some queues" in docs/operations/runbook.md.
+
       - alert: InsiBatchNotDeleted
         expr: >-
           max by (job, cluster, namespace, service, scope) (
