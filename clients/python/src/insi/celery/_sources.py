@@ -167,7 +167,8 @@ class Leases:
             self._has_warned = True
             log.warning(
                 "this worker gave back tasks of %r that it could not start, which wastes turns of"
-                " the queue's rate_limit; give that queue its own workers",
+                " the queue's rate_limit; give that queue its own workers, with task_acks_late and"
+                " worker_prefetch_multiplier = 1",
                 self.queue.name,
             )
 
