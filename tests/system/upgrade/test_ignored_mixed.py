@@ -29,3 +29,22 @@ def test_fields_above_the_level_are_listed(make_old, level):
         for path, body, fields, needed in FIELDS:
             answer = expect(client.post(path, body | fields), 200).json
             assert ignored(answer) == (sorted(fields) if level < needed else []), answer
+
+
+def test_a_nacks_error_and_a_blobs_headers_are_listed(make_old):
+    upgrade = make_old(new=1, level=2)
+    with closing(upgrade.nodes[0].client(upgrade.cluster.create_key("jobs"))) as client:
+        expect(client.queue_new("q", lease=600), 200)
+        expect(client.push("q", "v"), 200)
+        nack = {"key": "q", "id": client.pop("q").json["id"], "error": "refused"}
+        assert ignored(client.post("/queue/nack", nack).json) == ["error"]
+        headers = {"Cache-Control": "no-store", "Content-Disposition": "inline"}
+        assert ignored(client.call("PUT", "/blobs/k", b"x", headers).json) == list(headers)
+
+
+def test_completed_is_listed(make_old):
+    upgrade = make_old(new=1, level=3)
+    with closing(upgrade.nodes[0].client(upgrade.cluster.create_key("jobs"))) as client:
+        expect(client.queue_new("q"), 200)
+        removal = {"key": "q", "jobs": [client.push("q", "v").json["job"]], "completed": True}
+        assert ignored(client.post("/queue/remove", removal).json) == ["completed"]
