@@ -168,7 +168,7 @@ void batch_part_write(uint8_t *out, const struct batch_part *part)
     memcpy(out + BATCH_PART_HEAD_BYTES, part->queue.data, part->queue.len);
 }
 
-static int batch_part_read(const MDB_val *key, const MDB_val *stored, struct batch_part *out)
+int batch_part_read(const MDB_val *key, const MDB_val *stored, struct batch_part *out)
 {
     const uint8_t *place = key->mv_data, *record = stored->mv_data;
     const size_t name_len = stored->mv_size - BATCH_PART_HEAD_BYTES;

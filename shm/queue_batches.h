@@ -92,6 +92,7 @@ struct batch_part {
 
 MDB_val batch_part_key(uint8_t bytes[BATCH_PART_KEY_BYTES], uint64_t id, const struct job_id *job);
 void batch_part_write(uint8_t *out, const struct batch_part *part); /* its head, and the name */
+int batch_part_read(const MDB_val *key, const MDB_val *stored, struct batch_part *out);
 /* Finds the open part after this job, which need not be one. A job of zeros precedes all parts.
  * E_NOT_FOUND. */
 int batch_next_part(const struct map *map, MDB_txn *txn, uint64_t id, struct job_id after,
