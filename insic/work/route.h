@@ -19,7 +19,7 @@ struct work_route {
 };
 
 /* Reads the flags and the environment, and warns of a risky setup. It opens no connection, so insic
- * may fork afterwards. Returns E_USAGE after reporting the error. Call route_close in both cases. */
+ * may fork afterwards. Returns E_USAGE after reporting the error. Always call route_close. */
 int route_open(struct work_route *route, struct work *work, const struct arguments *arguments);
 void route_close(struct work_route *route);
 

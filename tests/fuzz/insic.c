@@ -1,4 +1,4 @@
-/* insic.c - what insic decodes of a job, which any producer may have pushed, and of a route's response. */
+/* insic.c - what insic decodes: a job from any producer, and a route's response. */
 #include <regex.h>
 #include <string.h>
 

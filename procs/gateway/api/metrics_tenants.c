@@ -313,7 +313,7 @@ static bool metrics_queues_continue(const struct metrics_queues *walk)
             (walk->read.all < METRICS_RECORDS_READ && walk->read.of_scope < share));
 }
 
-/* A limited queue needs lines even if no job is old, because each postponement restarts `oldest`. */
+/* A limited queue needs lines even if no job is old, because a postponement restarts `oldest`. */
 static enum metrics_queue_class metrics_classify_queue(const struct queue_view *queue,
                                                        const struct queues_state *state,
                                                        bool has_lost_jobs)

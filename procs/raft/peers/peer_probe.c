@@ -42,7 +42,7 @@ static bool probe_read(struct probe *probe, uint8_t out[PROBE_READ_BYTES], size_
     return true;
 }
 
-/* Suspends the handshake with SSL_ERROR_WANT_X509_LOOKUP. The peer would log an abort as a fault. */
+/* Suspends the handshake with SSL_ERROR_WANT_X509_LOOKUP. The peer logs an abort as a fault. */
 static int probe_on_certificate_request(SSL *session, void *arg)
 {
     (void)session;
