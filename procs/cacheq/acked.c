@@ -19,9 +19,7 @@
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
-#define ACKED_ITEMS 32 /* per block */
 #define ACKED_HEAD_BYTES 8
-#define ACKED_ONE_BYTES 9
 #define ACKED_INDEX_MASK ((1ull << 48) - 1) /* the stored bits of an index */
 #define ACKED_ROUND_MS 10000
 #define ACKED_RECORD_BYTES (ACKED_HEAD_BYTES + ACKED_ITEMS * ACKED_ONE_BYTES)
@@ -133,19 +131,21 @@ int acked_leave(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, const M
     return acked_release(cacheq, txn, key, stored, &was_listed);
 }
 
-int acked_add(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
-              const struct lease_id *lease)
+int acked_flush(struct cacheq *cacheq, const struct apply_context *context,
+                struct queue_view *queue, struct acked_pending *pending)
 {
     uint8_t key_bytes[QUEUE_PART_BYTES], record[ACKED_RECORD_BYTES];
-    const uint64_t block = lease->number / ACKED_ITEMS, until_ms = acked_until_ms(context);
+    const uint64_t block = pending->block, until_ms = acked_until_ms(context);
     MDB_val key = queue_part_key(key_bytes, queue->id, block);
     MDB_val old, stored = {ACKED_HEAD_BYTES, record};
     bool is_listed = context->level >= EVICTION_LEVEL;
 
+    if (pending->len == 0)
+        return 0;
     int error = acked_get(cacheq, context->txn, queue->id, block, &old);
     bool needs_timer = error == E_NOT_FOUND;
     if (error == 0) {
-        if (old.mv_size == ACKED_RECORD_BYTES)
+        if (old.mv_size + pending->len > ACKED_RECORD_BYTES)
             return E_CORRUPT; /* an item is acked once */
         stored = (MDB_val){old.mv_size, memcpy(record, old.mv_data, old.mv_size)};
         error = acked_release(cacheq, context->txn, &key, &stored, &is_listed);
@@ -156,14 +156,31 @@ int acked_add(struct cacheq *cacheq, const struct apply_context *context, struct
     if (error != 0 && error != E_NOT_FOUND)
         return error;
     bytes_put_u64(record, until_ms);
-    acked_write(record + stored.mv_size, lease, context->index);
-    stored.mv_size += ACKED_ONE_BYTES;
+    memcpy(record + stored.mv_size, pending->bytes, pending->len);
+    stored.mv_size += pending->len;
+    pending->len = 0;
     error = acked_enter(cacheq, context->txn, &key, &stored, is_listed);
     if (error == 0)
         error = map_put(context->txn, cacheq->acked, &key, &stored, 0);
     if (error != 0 || !needs_timer)
         return error;
     return acked_forget_at(cacheq, context->txn, queue, block, until_ms);
+}
+
+int acked_add(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
+              struct acked_pending *pending, const struct lease_id *lease)
+{
+    const uint64_t block = lease->number / ACKED_ITEMS;
+
+    int error = block != pending->block ? acked_flush(cacheq, context, queue, pending) : 0;
+    if (error != 0)
+        return error;
+    if (pending->len == sizeof(pending->bytes))
+        return E_CORRUPT; /* an item is acked once */
+    pending->block = block;
+    acked_write(pending->bytes + pending->len, lease, context->index);
+    pending->len += ACKED_ONE_BYTES;
+    return 0;
 }
 
 int acked_find(const struct cacheq *cacheq, const struct apply_context *context,

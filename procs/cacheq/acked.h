@@ -5,8 +5,21 @@
 
 #include "procs/cacheq/state.h"
 
+#define ACKED_ITEMS 32 /* per block */
+#define ACKED_ONE_BYTES 9
+
+/* Consecutive acks of one command that belong to one block, so that they share a write. */
+struct acked_pending { /* zeroed before first use */
+    uint64_t block;
+    size_t len;
+    uint8_t bytes[ACKED_ITEMS * ACKED_ONE_BYTES];
+};
+
 int acked_add(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
-              const struct lease_id *lease);
+              struct acked_pending *pending, const struct lease_id *lease);
+/* Stores the pending acks. Call before acked_find, and after the command's last ack. */
+int acked_flush(struct cacheq *cacheq, const struct apply_context *context,
+                struct queue_view *queue, struct acked_pending *pending);
 int acked_find(const struct cacheq *cacheq, const struct apply_context *context,
                const struct lease_id *lease, uint64_t *index); /* E_NOT_FOUND */
 /* Handles a QUEUE_TIMER_FORGET that is due: removes the block, unless it has a later ack. */

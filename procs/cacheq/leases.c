@@ -15,11 +15,15 @@
 #include "procs/cacheq/retrial.h"
 #include "procs/cacheq/state.h"
 
-/* Applies the command to one resolved id. E_NOT_FOUND: the lease is lost. An ack that was applied
- * before sets *index to the index of that entry. */
+struct leases_acks {      /* those of one command so far */
+    uint64_t first_index; /* of the earliest entry that has applied one of them */
+    struct acked_pending pending;
+};
+
+/* Applies the command to one resolved id. E_NOT_FOUND: the lease is lost. */
 typedef int lease_fn(struct cacheq *cacheq, const struct apply_context *context,
                      const struct command *command, struct queue_view *queue,
-                     const struct lease_id *lease, uint64_t *index);
+                     const struct lease_id *lease, struct leases_acks *acks);
 
 /* E_NOT_FOUND: "held" does not have the item under this lease. It may have returned. */
 static int leases_find_leased(const struct cacheq *cacheq, const struct apply_context *context,
@@ -65,9 +69,23 @@ static int leases_take_returned(struct cacheq *cacheq, const struct apply_contex
                             : items_drop(cacheq, context, queue, &found.item);
 }
 
+static int leases_repeat_ack(struct cacheq *cacheq, const struct apply_context *context,
+                             struct queue_view *queue, const struct lease_id *id,
+                             struct leases_acks *acks)
+{
+    uint64_t index;
+
+    int error = acked_flush(cacheq, context, queue, &acks->pending); /* a list may repeat an id */
+    if (error == 0)
+        error = acked_find(cacheq, context, id, &index);
+    if (error == 0 && index < acks->first_index)
+        acks->first_index = index;
+    return error;
+}
+
 static int lease_ack(struct cacheq *cacheq, const struct apply_context *context,
                      const struct command *command, struct queue_view *queue,
-                     const struct lease_id *lease, uint64_t *index)
+                     const struct lease_id *lease, struct leases_acks *acks)
 {
     /* Without their priorities, the acks of neighbours share a block. */
     const uint64_t number =
@@ -90,8 +108,8 @@ static int lease_ack(struct cacheq *cacheq, const struct apply_context *context,
     if (error == 0 && context->has_ack)
         admission_credit_item(cacheq, &leased.item);
     if (error == E_NOT_FOUND && !context->is_transaction)
-        return acked_find(cacheq, context, &id, index);
-    return error != 0 ? error : acked_add(cacheq, context, queue, &id);
+        return leases_repeat_ack(cacheq, context, queue, &id, acks);
+    return error != 0 ? error : acked_add(cacheq, context, queue, &acks->pending, &id);
 }
 
 /* Takes the item of this lease out of its database, whether it is leased, delayed or ready. */
@@ -159,7 +177,7 @@ static int leases_nack_late(struct cacheq *cacheq, const struct apply_context *c
  * gateway's nack for a client that has left does nothing if the client has repeated its pop. */
 static int lease_nack(struct cacheq *cacheq, const struct apply_context *context,
                       const struct command *command, struct queue_view *queue,
-                      const struct lease_id *lease, uint64_t *index)
+                      const struct lease_id *lease, struct leases_acks *acks)
 {
     const bool has_error = command->error.len > 0;
     const bool acts_late =
@@ -167,7 +185,7 @@ static int lease_nack(struct cacheq *cacheq, const struct apply_context *context
     struct leased_item leased;
     bool is_repeated = false;
 
-    (void)index;
+    (void)acks;
     int error = leases_find_leased(cacheq, context, queue, lease, &leased);
     if (error == E_NOT_FOUND)
         return leases_nack_late(cacheq, context, command, queue, lease, acts_late);
@@ -197,11 +215,11 @@ static int lease_nack(struct cacheq *cacheq, const struct apply_context *context
  * item remembers that until it is handed out again, so it happens once. */
 static int lease_refund(struct cacheq *cacheq, const struct apply_context *context,
                         const struct command *command, struct queue_view *queue,
-                        const struct lease_id *lease, uint64_t *index)
+                        const struct lease_id *lease, struct leases_acks *acks)
 {
     struct leased_item leased;
 
-    (void)index;
+    (void)acks;
     int error = leases_take_any(cacheq, context, queue, lease, &leased);
     leased.item.consumer = slice_of(NULL, 0);
     if (error == 0 && command->error.len > 0)
@@ -222,11 +240,11 @@ static int lease_refund(struct cacheq *cacheq, const struct apply_context *conte
 
 static int lease_bury(struct cacheq *cacheq, const struct apply_context *context,
                       const struct command *command, struct queue_view *queue,
-                      const struct lease_id *lease, uint64_t *index)
+                      const struct lease_id *lease, struct leases_acks *acks)
 {
     struct leased_item leased;
 
-    (void)index;
+    (void)acks;
     int error = leases_take_any(cacheq, context, queue, lease, &leased);
     if (error == 0 && leased.until_ms != 0 && !leased.is_delayed) /* its lease was running */
         queue_counters_add_failure(context, queue);
@@ -238,11 +256,11 @@ static int lease_bury(struct cacheq *cacheq, const struct apply_context *context
 /* A lease that has ended begins again, if nobody else has got the item or its place. */
 static int lease_extend(struct cacheq *cacheq, const struct apply_context *context,
                         const struct command *command, struct queue_view *queue,
-                        const struct lease_id *lease, uint64_t *index)
+                        const struct lease_id *lease, struct leases_acks *acks)
 {
     struct leased_item leased;
 
-    (void)index;
+    (void)acks;
     int error = leases_find_leased(cacheq, context, queue, lease, &leased);
     if (error == 0 && leased.is_delayed)
         return E_NOT_FOUND;
@@ -292,7 +310,7 @@ static int leases_do(struct cacheq *cacheq, const struct apply_context *context,
 {
     uint8_t bytes[LEASE_ID_BYTES];
     const struct slice ids = command->leases;
-    uint64_t first_index = context->index;
+    struct leases_acks acks = {.first_index = context->index};
     struct queue_view queue;
     bool found;
 
@@ -307,18 +325,18 @@ static int leases_do(struct cacheq *cacheq, const struct apply_context *context,
     for (size_t at = 0; at < ids.len && error == 0; at += LEASE_ID_BYTES) {
         const struct lease_id id = lease_id_get((const uint8_t *)ids.data + at);
         const struct lease_id lease = handout_resolve(cacheq, id);
-        uint64_t index = context->index;
-        error = lease.queue == queue.id ? function(cacheq, context, command, &queue, &lease, &index)
+        error = lease.queue == queue.id ? function(cacheq, context, command, &queue, &lease, &acks)
                                         : E_NOT_FOUND;
-        first_index = index < first_index ? index : first_index;
         if (error != E_NOT_FOUND)
             continue;
         lease_id_put(bytes, &id);
         worker_result_add(result, slice_of(bytes, sizeof(bytes)));
         error = 0;
     }
-    bytes_put_u64(result->detail.data, first_index);
-    if (context->is_transaction && result->detail.len > sizeof(first_index))
+    if (error == 0)
+        error = acked_flush(cacheq, context, &queue, &acks.pending);
+    bytes_put_u64(result->detail.data, acks.first_index);
+    if (context->is_transaction && result->detail.len > sizeof(acks.first_index))
         result->error = E_LEASE_LOST;
     return error != 0 ? error : ready_save(cacheq, context, command, &queue);
 }

@@ -163,6 +163,25 @@ Test(jobs, an_error_that_exceeds_the_limit_of_the_cache_is_left_out)
     }
 }
 
+Test(jobs, each_ack_of_a_list_is_remembered_in_any_order_and_with_repeats)
+{
+    enum { JOBS = 96, IDS = JOBS + 3 };
+    struct lease_id ids[IDS];
+    for (unsigned i = 0; i < JOBS; i++)
+        push_job("q", "a", 0);
+    (void)take("q", LEASE_MS, JOBS);
+    ids[0] = ids[1] = leases[70];
+    for (unsigned i = 2; i < IDS; i++)
+        ids[i] = leases[i % JOBS];
+    const struct command command = settle_command(COMMAND_QUEUE_ACK, "q", ids, IDS);
+    cr_assert_eq(apply(&command), 0);
+    cr_assert_eq(last_items().len, sizeof(uint64_t), "an index, and no lost id");
+    const uint64_t index = last_index;
+    for (unsigned i = 0; i < IDS; i++)
+        cr_assert(ack("q", ids[i]) == 0 && last_done == index, "id %u", i);
+    cr_assert_str_eq(lengths("q"), "0 0 0");
+}
+
 Test(jobs, a_nack_or_extend_of_too_many_bytes_is_refused_as_a_whole)
 {
     struct command pop_one = command_for(COMMAND_QUEUE_TAKE, "q");
