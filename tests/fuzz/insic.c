@@ -31,7 +31,7 @@ static void try_marker(struct slice input)
 
 static void give_markers(void (*add)(struct slice seed))
 {
-    add(slice_text("jobs/parts/0123456789abcdef0123456789abcdef/042"));
+    add(slice_text("jobs/parts/0+2/4&6789abcde=0123456789abcdef/042"));
 }
 
 /* The calls of a reply are pasted into a transaction. If that is valid JSON, so was the reply. */
@@ -60,14 +60,14 @@ static void try_reply(struct slice input)
     if (reply.kind == REPLY_DONE)
         check_calls(input, reply.calls);
     reply_hide_secret(reply.problem, "0+2/4&6789abcde=");
-    CHECK(!strstr(reply.problem, "456789ab"));
+    CHECK(!strstr(reply.problem, "4&6789ab"));
     http_answer_fini(&reply.answer);
 }
 
 static void give_replies(void (*add)(struct slice seed))
 {
     add(slice_text("{\"outcome\":\"done\",\"do\":[{\"call\":\"/set\",\"key\":\"]\\\"\"}, [1.5]]}"));
-    add(slice_text("{\"outcome\":\"retry\",\"error\":\"0123456789abcdef\",\"delay\":2e3}"));
+    add(slice_text("{\"outcome\":\"retry\",\"error\":\"0+2/4&6789abcde=\",\"delay\":2e3}"));
 }
 
 const struct fuzz_target fuzz_targets[] = {{"route-reply", try_reply, give_replies},
