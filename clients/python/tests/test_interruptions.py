@@ -193,6 +193,8 @@ def test_an_interruption_leaves_no_lock_that_is_renewed_for_ever(db, wait):
             kept.append(place)
             run(lock.release())
     assert set(kept) <= {"__enter__", "__exit__"}, "only these cannot be protected"
+    db.close()
+    until(lambda: not any(thread.name == "insi" for thread in threading.enumerate()))
 
 
 def test_a_client_closes_after_an_interrupted_start_of_a_task(db):

@@ -63,7 +63,12 @@ async def wait_in_line(
 
     async def sweep() -> None:
         # No request takes this long, but an interruption may have lost one or its outcome.
-        while pending and (item := await outcomes.get(2 * (session.timeout + _TURN))):
+        end = now() + 2 * (session.timeout + _TURN)
+        while pending:
+            if not (item := await outcomes.get(1)):
+                if session.closed.is_set() or now() >= end:
+                    return
+                continue
             if not isinstance(item[1], str):
                 pending.remove(item[0])
             if isinstance(item[1], Reply):
