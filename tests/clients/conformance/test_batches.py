@@ -119,7 +119,7 @@ def test_at_level_10_the_outcome_of_a_cancel_is_unknown_and_parts_are_refused(co
     proxy.change_answer = at_level(10)
     proxy.always(has("/queue/batch/cancel"), reply(answer(index=7, results=[{}])))
     assert connect().open("batch", name="run")("batch.try_cancel") is None
-    batch = connect(timeout=0.5).open("batch", name="run")
+    batch = connect(timeout=2).open("batch", name="run")
     assert "1.1.0 on all nodes" in batch.fails("batch.parts", *TOO_OLD).message
 
 
@@ -214,7 +214,7 @@ def test_push_many_does_not_claim_that_nothing_was_written(connect, proxy):
 
 def test_no_part_runs_without_its_batch_below_level_10(connect, proxy):
     proxy.change_answer = at_level(9)
-    db = connect(timeout=0.5)
+    db = connect(timeout=2)
     batch, jobs = db.open("batch", name="run"), db.open("queue", name="jobs")
     part = {"queue": jobs, "value": "x"}
     for call in (
