@@ -359,7 +359,6 @@ static int map_open_all(struct map *map)
     if (error != 0)
         return error;
     error = map_prepare(map, txn);
-    memset(map->cursors, 0, sizeof(map->cursors));
     if (error != 0) {
         mdb_txn_abort(txn);
         return error;
@@ -545,7 +544,6 @@ static int map_prepare_commit(struct map *map, uint64_t applied_index)
 static void map_write_end(struct map *map, bool is_committed)
 {
     map->txn = NULL;
-    memset(map->cursors, 0, sizeof(map->cursors));
     map->in_use = false;
     for (unsigned i = 0; i < MAP_OBSERVERS; i++) {
         if (map->observers[i] != NULL)

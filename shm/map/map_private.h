@@ -36,8 +36,6 @@ struct map {
     MDB_txn *txn; /* reader: kept and renewed; writer: the open one */
     MDB_dbi databases[MAP_DATABASE_COUNT];
     uint8_t numbers[MAP_HANDLES]; /* database numbers, indexed by handle */
-    /* Those of map_write.c, indexed by handle. LMDB frees them with the writer's transaction. */
-    MDB_cursor *cursors[MAP_HANDLES];
     uint64_t applied_index;
     enum map_kind kind;
     bool writable;

@@ -69,19 +69,7 @@ static bool write_is_metered(const struct map *map, unsigned number)
     return (map->meter.databases >> number & 1) != 0;
 }
 
-/* A cursor searches its current page first, so each database keeps one until the transaction ends.
- * LMDB adjusts it when other cursors write, and resets it when the database is emptied. Maps have
- * no nested transactions, and close no handles. Returns LMDB's error. */
-static int write_cursor(MDB_txn *txn, MDB_dbi database, MDB_cursor **out)
-{
-    MDB_cursor **kept = &write_map(txn)->cursors[database];
-
-    int error = *kept == NULL ? mdb_cursor_open(txn, database, kept) : 0;
-    *out = *kept;
-    return error;
-}
-
-/* Where a put goes. It has a cursor only if it has searched for the old record. */
+/* Where a put goes. It has a cursor, which costs an allocation, only to find the old record. */
 struct write_place {
     MDB_txn *txn;
     MDB_dbi database;
@@ -95,7 +83,7 @@ static int write_find_old(struct map *map, struct write_place *place, const MDB_
 {
     MDB_val stored_key = *key, old;
 
-    int found = write_cursor(place->txn, place->database, &place->cursor);
+    int found = mdb_cursor_open(place->txn, place->database, &place->cursor);
     if (found == 0)
         found = mdb_cursor_get(place->cursor, &stored_key, &old, MDB_SET_KEY);
     if (found != 0)
@@ -198,7 +186,11 @@ int map_put(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *data, unsigne
         error = write_find_old(map, &place, key, flags, &old);
     if (error == 0 && write_is_metered(map, number))
         error = map->meter.on_resize(map->meter.arg, txn, number, key, &old, data);
-    return error != 0 ? error : write_put_summed(map, &place, key, data, flags);
+    if (error == 0)
+        error = write_put_summed(map, &place, key, data, flags);
+    if (place.cursor != NULL)
+        mdb_cursor_close(place.cursor);
+    return error;
 }
 
 int map_delete(MDB_txn *txn, MDB_dbi database, MDB_val *key)
@@ -214,13 +206,14 @@ int map_delete_found(MDB_txn *txn, MDB_dbi database, MDB_val *key, bool *existed
     MDB_cursor *cursor;
     MDB_val old;
 
-    int error = map_error_unless_done("cursor", write_cursor(txn, database, &cursor));
+    int error = map_error_unless_done("cursor", mdb_cursor_open(txn, database, &cursor));
     if (error != 0)
         return error;
     int found = mdb_cursor_get(cursor, key, &old, MDB_SET);
     *existed = found == 0;
     if (found != MDB_NOTFOUND)
         error = found == 0 ? map_delete_at(cursor) : map_error_unless_done("del", found);
+    mdb_cursor_close(cursor);
     return error;
 }
 
