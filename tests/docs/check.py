@@ -127,7 +127,8 @@ def is_in_history(commit):
 
 def wrong_releases():
     """Each release is in the changelog, and is a commit of this history with the named level."""
-    headings = re.findall(r"^## (\S+) \(\d{4}-\d\d-\d\d\)$", read("CHANGELOG.md"), re.M)
+    changelog = read("CHANGELOG.md") + read("docs/changelog-old.md")
+    headings = re.findall(r"^## (\S+) \(\d{4}-\d\d-\d\d\)$", changelog, re.M)
     has_history = git("rev-parse", "--is-shallow-repository").stdout == "false\n"
     for row in re.findall(r"^[^#\s].*", read("RELEASES"), re.M):
         if not re.fullmatch(r"\d+\.\d+\.\d+ +\d+ +[0-9a-f]{40}", row):
