@@ -1,5 +1,5 @@
 /* queue_batches.h - the records of batches in volatile.mdb, and functions to read them. A batch
- * counts jobs of any queues, its *parts* (procs/cacheq/batches.h). Numbers as in keys.h.
+ * counts jobs of any queues, its *parts* (procs/cacheq/queues/batches.h). Numbers as in keys.h.
  *
  *   batches      scope(16) name           -> id(8) open(8) succeeded(8) failed(8) seal_ms(8)
  *                                            ended_ms(8) wake_ms(8) prefix_len(4) state(1) then

@@ -77,7 +77,7 @@ struct queue_item {
     uint32_t dead_attempts; /* a dead letter's attempts in its original queue */
     bool is_refunded;       /* the last attempt no longer counts, because a nack gave it back */
     bool is_moved;          /* it has left the place that its job names, so "jobs" has its number */
-    bool keeps_cost;        /* that record does not count for the limit (procs/cacheq/items.c) */
+    bool keeps_cost;        /* that record does not count for the limit (cacheq's items.c) */
     bool has_lease_ended;   /* in place of an error */
     struct slice error;     /* error text of its last attempt; empty: none */
     struct slice from;      /* the queue that a dead letter came from; empty: none */

@@ -2,10 +2,10 @@
 #include "procs/cacheq/admission.h"
 
 #include "base/version.h"
-#include "procs/cacheq/entries.h"
+#include "procs/cacheq/cache/entries.h"
 #include "procs/cacheq/eviction.h"
-#include "procs/cacheq/items.h"
-#include "procs/cacheq/queue_timers.h"
+#include "procs/cacheq/queues/items.h"
+#include "procs/cacheq/queues/queue_timers.h"
 #include "procs/cacheq/small_scopes.h"
 
 /* ---- the rules ---- */

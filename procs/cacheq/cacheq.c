@@ -7,14 +7,14 @@
 
 #include "base/error.h"
 #include "base/version.h"
-#include "procs/cacheq/batches.h"
-#include "procs/cacheq/entries.h"
+#include "procs/cacheq/cache/entries.h"
 #include "procs/cacheq/eviction.h"
-#include "procs/cacheq/groups.h"
-#include "procs/cacheq/queue_timers.h"
-#include "procs/cacheq/queues.h"
+#include "procs/cacheq/queues/batches.h"
+#include "procs/cacheq/queues/groups.h"
+#include "procs/cacheq/queues/queue_timers.h"
+#include "procs/cacheq/queues/queues.h"
+#include "procs/cacheq/queues/waiters.h"
 #include "procs/cacheq/small_scopes.h"
-#include "procs/cacheq/waiters.h"
 #include "shm/metrics.h"
 
 static const char cacheq_meta_used[] = "used_bytes";

@@ -10,7 +10,7 @@
 #include "procs/cacheq/admission.h"
 #include "procs/cacheq/cacheq.h"
 #include "procs/cacheq/eviction.h"
-#include "procs/cacheq/pops.h"
+#include "procs/cacheq/queues/pops.h"
 #include "procs/cacheq/state.h"
 #include "procs/worker/run.h"
 #include "procs/worker/worker.h"

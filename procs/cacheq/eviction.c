@@ -5,8 +5,8 @@
 
 #include "base/error.h"
 #include "base/version.h"
-#include "procs/cacheq/acked.h"
-#include "procs/cacheq/entries.h"
+#include "procs/cacheq/cache/entries.h"
+#include "procs/cacheq/queues/acked.h"
 
 uint64_t eviction_need(const struct cacheq *cacheq, uint64_t bytes, uint64_t limit_bytes)
 {

@@ -6,7 +6,8 @@
  * mistake is a result of the command; functions return an error only if the map fails: E_IO or
  * E_CORRUPT.
  *
- * The files form layers, and each calls only those before it:
+ * The files of the cache are in cache/, and those of queues in queues/. Neither folder includes the
+ * other. Across the folders, the files form layers, and each calls only those before it:
  *
  *   records    small_scopes.c, evictable.c, entries.c; expiries.c, origins.c, items.c, order.c,
  *              queue_timers.c, queues.c, repeats.c, holds.c, leased.c, acked.c

@@ -197,8 +197,8 @@ def wrong_includes():
         for parent, _, names in os.walk(os.path.join(ROOT, folder)):
             own = os.path.relpath(parent, ROOT)
             for name in sorted(name for name in names if name.endswith((".c", ".h"))):
-                used = re.findall(r'^#include "(.+?)(?:/(?:h2o|go|archive|config|confine|temporary|map|commands|copy|work))?/[^/]+"', read(f"{own}/{name}"), re.M)
-                part = re.sub("/(h2o|go|archive|config|confine|temporary|map|commands|copy|work)$", "", own)  # these count as their parents
+                used = re.findall(r'^#include "(.+?)(?:/(?:h2o|go|archive|config|confine|temporary|map|commands|copy|work|cache|queues))?/[^/]+"', read(f"{own}/{name}"), re.M)
+                part = re.sub("/(h2o|go|archive|config|confine|temporary|map|commands|copy|work|cache|queues)$", "", own)  # these count as their parents
                 for other in sorted(set(used) - before[part] - {part}):
                     yield f"{own}/{name}: includes {other}, against the order in docs/internals/architecture.md"
 

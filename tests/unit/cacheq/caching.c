@@ -2,7 +2,7 @@
 
 #include "procs/cacheq/admission.h"
 #include "procs/cacheq/eviction.h"
-#include "procs/cacheq/pops.h"
+#include "procs/cacheq/queues/pops.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -5,7 +5,7 @@
 
 #include "base/bytes.h"
 #include "leasing.h"
-#include "procs/cacheq/queue_timers.h"
+#include "procs/cacheq/queues/queue_timers.h"
 #include "tests/unit/lib/rounds.h"
 #include "tests/unit/worker/rewriting.h"
 

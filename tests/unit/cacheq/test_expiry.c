@@ -2,7 +2,7 @@
  * tests when jobs expire. */
 #include "base/version.h"
 #include "ipc/transaction.h"
-#include "procs/cacheq/expiries.h"
+#include "procs/cacheq/queues/expiries.h"
 #include "steering.h"
 
 static void expiry_init(void)

@@ -1,7 +1,7 @@
 /* Every optional field of an item, through every state and move. */
 #include "base/version.h"
-#include "procs/cacheq/items.h"
-#include "procs/cacheq/queues.h"
+#include "procs/cacheq/queues/items.h"
+#include "procs/cacheq/queues/queues.h"
 #include "steering.h"
 
 static void fields_init(void)

@@ -1,0 +1,16 @@
+/* jobs.h - changes a job in whichever state it is. */
+#ifndef INSI_PROCS_CACHEQ_JOBS_H
+#define INSI_PROCS_CACHEQ_JOBS_H
+
+#include "procs/cacheq/queues/departures.h"
+
+/* Gives the job that has the name of a push the earlier of their times, and the higher of their
+ * priorities. No limit can refuse that. E_NOT_FOUND: the push has no name, or no job has it. */
+int jobs_merge(struct cacheq *cacheq, const struct apply_context *context,
+               const struct command *push, struct queue_view *queue, struct job_id *out);
+
+/* Deletes a job that was found, and reports its departure. */
+int jobs_discard(struct cacheq *cacheq, const struct apply_context *context,
+                 struct queue_view *queue, struct queue_job *job, enum departure departure);
+
+#endif

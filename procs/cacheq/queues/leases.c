@@ -1,0 +1,386 @@
+/* leases.c - the commands that settle a lease: ack, nack, extend. */
+#include "base/bytes.h"
+#include "base/error.h"
+#include "base/version.h"
+#include "procs/cacheq/admission.h"
+#include "procs/cacheq/queues/acked.h"
+#include "procs/cacheq/queues/departures.h"
+#include "procs/cacheq/queues/handout.h"
+#include "procs/cacheq/queues/items.h"
+#include "procs/cacheq/queues/leased.h"
+#include "procs/cacheq/queues/queue_counters.h"
+#include "procs/cacheq/queues/queues.h"
+#include "procs/cacheq/queues/ready.h"
+#include "procs/cacheq/queues/repeats.h"
+#include "procs/cacheq/queues/retrial.h"
+#include "procs/cacheq/state.h"
+
+struct leases_acks {      /* those of one command so far */
+    uint64_t first_index; /* of the earliest entry that has applied one of them */
+    struct acked_pending pending;
+};
+
+/* Applies the command to one resolved id. E_NOT_FOUND: the lease is lost. */
+typedef int lease_fn(struct cacheq *cacheq, const struct apply_context *context,
+                     const struct command *command, struct queue_view *queue,
+                     const struct lease_id *lease, struct leases_acks *acks);
+
+/* E_NOT_FOUND: "held" does not have the item under this lease. It may have returned. */
+static int leases_find_leased(const struct cacheq *cacheq, const struct apply_context *context,
+                              const struct queue_view *queue, const struct lease_id *lease,
+                              struct leased_item *leased)
+{
+    int error = leased_get(cacheq, context->txn, queue, lease->number, leased);
+
+    return error == 0 && (leased->item.hand != lease->hand || leased->is_backoff) ? E_NOT_FOUND
+                                                                                  : error;
+}
+
+/* Finds an item that has come back from this lease. Its consumer knows nothing of a backoff, so
+ * such an item counts as ready here. */
+static int leases_find_returned(const struct cacheq *cacheq, const struct apply_context *context,
+                                const struct queue_view *queue, const struct lease_id *lease,
+                                struct leased_item *leased)
+{
+    struct queue_job ready = {0};
+
+    int error = leased_get(cacheq, context->txn, queue, lease->number, leased);
+    if (error == E_NOT_FOUND) {
+        error = queue_find_ready(cacheq->map, context->txn, queue, lease->number, &ready);
+        *leased = (struct leased_item){.item = ready.item};
+    }
+    return error == 0 && leased->item.hand != lease->hand ? E_NOT_FOUND : error;
+}
+
+/* Like leases_find_returned, and takes the item out of its database. */
+static int leases_take_returned(struct cacheq *cacheq, const struct apply_context *context,
+                                struct queue_view *queue, const struct lease_id *lease,
+                                struct leased_item *leased)
+{
+    struct leased_item found;
+
+    *leased = (struct leased_item){0};
+    int error = leases_find_returned(cacheq, context, queue, lease, &found);
+    if (error != 0)
+        return error;
+    items_keep(cacheq, context, &found.item);
+    leased->item = found.item;
+    return found.is_backoff ? leased_drop(cacheq, context, queue, &found)
+                            : items_drop(cacheq, context, queue, &found.item);
+}
+
+static int leases_repeat_ack(struct cacheq *cacheq, const struct apply_context *context,
+                             struct queue_view *queue, const struct lease_id *id,
+                             struct leases_acks *acks)
+{
+    uint64_t index;
+
+    int error = acked_flush(cacheq, context, queue, &acks->pending); /* a list may repeat an id */
+    if (error == 0)
+        error = acked_find(cacheq, context, id, &index);
+    if (error == 0 && index < acks->first_index)
+        acks->first_index = index;
+    return error;
+}
+
+static int lease_ack(struct cacheq *cacheq, const struct apply_context *context,
+                     const struct command *command, struct queue_view *queue,
+                     const struct lease_id *lease, struct leases_acks *acks)
+{
+    /* Without their priorities, the acks of neighbours share a block. */
+    const uint64_t number =
+        context->level >= PRIORITIES_LEVEL ? queue_number_with(lease->number, 0) : lease->number;
+    const struct lease_id id = handout_id(cacheq, lease->queue, number, lease->hand);
+    struct leased_item leased;
+
+    (void)command;
+    int error = leases_find_leased(cacheq, context, queue, lease, &leased);
+    const bool is_leased = error == 0;
+    if (error == E_NOT_FOUND)
+        error = leases_take_returned(cacheq, context, queue, lease, &leased);
+    if (error == 0)
+        error = departures_report(
+            cacheq, context, queue,
+            &(struct queue_job){leased.item, QUEUE_LEASED, .since_ms = leased.since_ms},
+            DEPARTURE_COMPLETED);
+    if (error == 0 && is_leased)
+        error = leased_drop(cacheq, context, queue, &leased);
+    if (error == 0 && context->has_ack)
+        admission_credit_item(cacheq, &leased.item);
+    if (error == E_NOT_FOUND && !context->is_transaction)
+        return leases_repeat_ack(cacheq, context, queue, &id, acks);
+    return error != 0 ? error : acked_add(cacheq, context, queue, &acks->pending, &id);
+}
+
+/* Takes the item of this lease out of its database, whether it is leased, delayed or ready. */
+static int leases_take_any(struct cacheq *cacheq, const struct apply_context *context,
+                           struct queue_view *queue, const struct lease_id *lease,
+                           struct leased_item *leased)
+{
+    int error = leases_find_leased(cacheq, context, queue, lease, leased);
+    if (error == E_NOT_FOUND)
+        return leases_take_returned(cacheq, context, queue, lease, leased);
+    return error != 0 ? error : leased_take(cacheq, context, queue, leased);
+}
+
+/* Gives an item that is in no database the error of the command, or none if that does not fit. */
+static int leases_note_error(struct cacheq *cacheq, const struct apply_context *context,
+                             const struct command *command, struct queue_item *item)
+{
+    bool fits = true;
+
+    item->has_lease_ended = false;
+    item->error = command->error;
+    int error = item->error.len > 0
+                    ? admission_fits_item(cacheq, context, &command->scope, item, &fits)
+                    : 0;
+    if (!fits)
+        item->error = slice_of(NULL, 0);
+    return error;
+}
+
+/* Delays, requeues or buries an item whose attempt has failed. The item is in no database. */
+static int leases_fail(struct cacheq *cacheq, const struct apply_context *context,
+                       const struct command *command, struct queue_view *queue,
+                       struct leased_item *leased)
+{
+    if (command->delay_ms == 0 && leased->is_delayed)
+        return leased_put(cacheq, context, queue, leased);
+    if (command->delay_ms == 0 || ready_must_bury(queue, &leased->item))
+        return ready_take_back(cacheq, context, &command->scope, queue, &leased->item);
+    leased->is_delayed = true;
+    leased->is_idempotent = false;
+    leased->until_ms = context->stamp_ms + command->delay_ms;
+    return leased_put(cacheq, context, queue, leased);
+}
+
+/* A nack for an item that has returned. It also shows that the consumer has not died. */
+static int leases_nack_late(struct cacheq *cacheq, const struct apply_context *context,
+                            const struct command *command, struct queue_view *queue,
+                            const struct lease_id *lease, bool acts_late)
+{
+    struct leased_item leased;
+
+    int error = leases_find_returned(cacheq, context, queue, lease, &leased);
+    const bool clears = error == 0 && !command->uncounted && leased.item.streak > 0;
+    if (error != 0 || (!acts_late && !clears))
+        return error;
+    error = leases_take_returned(cacheq, context, queue, lease, &leased);
+    if (clears)
+        retrial_clear(&leased.item);
+    if (error == 0 && command->error.len > 0)
+        error = leases_note_error(cacheq, context, command, &leased.item);
+    return error != 0 ? error : leases_fail(cacheq, context, command, queue, &leased);
+}
+
+/* If the item is ready again, or delayed by an earlier nack, this only sets a new delay or error. A
+ * gateway's nack for a client that has left does nothing if the client has repeated its pop. */
+static int lease_nack(struct cacheq *cacheq, const struct apply_context *context,
+                      const struct command *command, struct queue_view *queue,
+                      const struct lease_id *lease, struct leases_acks *acks)
+{
+    const bool has_error = command->error.len > 0;
+    const bool acts_late =
+        has_error || (command->delay_ms > 0 && context->level >= LEASES_LATE_NACK_LEVEL);
+    struct leased_item leased;
+    bool is_repeated = false;
+
+    (void)acks;
+    int error = leases_find_leased(cacheq, context, queue, lease, &leased);
+    if (error == E_NOT_FOUND)
+        return leases_nack_late(cacheq, context, command, queue, lease, acts_late);
+    if (error == 0 && command->uncounted && leased.is_idempotent)
+        error = repeats_find(cacheq, context->txn, queue->id, leased.item.number,
+                             leased.idempotency_hash, &is_repeated);
+    if (error != 0 || (leased.is_delayed && !acts_late) || is_repeated)
+        return error;
+    error = leased_take(cacheq, context, queue, &leased);
+    leased.item.consumer = slice_of(NULL, 0);
+    if (!command->uncounted && !leased.is_delayed) {
+        retrial_clear(&leased.item);
+        queue_counters_add_failure(context, queue);
+    }
+    if (error == 0 && !command->uncounted && (has_error || !leased.is_delayed))
+        error = leases_note_error(cacheq, context, command, &leased.item);
+    if (error != 0)
+        return error;
+    if (!command->uncounted)
+        return leases_fail(cacheq, context, command, queue, &leased);
+    if (!leased.item.is_refunded && leased.item.attempts > 0) /* 0: returned, and then extended */
+        leased.item.attempts--;
+    return ready_offer(cacheq, context, queue, &leased.item);
+}
+
+/* A nack that gives the attempt back, even if the lease has ended or another nack came first. The
+ * item remembers that until it is handed out again, so it happens once. */
+static int lease_refund(struct cacheq *cacheq, const struct apply_context *context,
+                        const struct command *command, struct queue_view *queue,
+                        const struct lease_id *lease, struct leases_acks *acks)
+{
+    struct leased_item leased;
+
+    (void)acks;
+    int error = leases_take_any(cacheq, context, queue, lease, &leased);
+    leased.item.consumer = slice_of(NULL, 0);
+    if (error == 0 && command->error.len > 0)
+        error = leases_note_error(cacheq, context, command, &leased.item);
+    if (error != 0)
+        return error;
+    if (!leased.item.is_refunded && leased.item.attempts > 0)
+        leased.item.attempts--;
+    leased.item.is_refunded = true;
+    leased.is_idempotent = false;
+    if (command->delay_ms > 0) {
+        leased.is_delayed = true;
+        leased.until_ms = context->stamp_ms + command->delay_ms;
+    }
+    return leased.is_delayed ? leased_put(cacheq, context, queue, &leased)
+                             : ready_offer(cacheq, context, queue, &leased.item);
+}
+
+static int lease_bury(struct cacheq *cacheq, const struct apply_context *context,
+                      const struct command *command, struct queue_view *queue,
+                      const struct lease_id *lease, struct leases_acks *acks)
+{
+    struct leased_item leased;
+
+    (void)acks;
+    int error = leases_take_any(cacheq, context, queue, lease, &leased);
+    if (error == 0 && leased.until_ms != 0 && !leased.is_delayed) /* its lease was running */
+        queue_counters_add_failure(context, queue);
+    if (error == 0)
+        error = leases_note_error(cacheq, context, command, &leased.item);
+    return error != 0 ? error : ready_bury(cacheq, context, &command->scope, queue, &leased.item);
+}
+
+/* A lease that has ended begins again, if nobody else has got the item or its place. */
+static int lease_extend(struct cacheq *cacheq, const struct apply_context *context,
+                        const struct command *command, struct queue_view *queue,
+                        const struct lease_id *lease, struct leases_acks *acks)
+{
+    struct leased_item leased;
+
+    (void)acks;
+    int error = leases_find_leased(cacheq, context, queue, lease, &leased);
+    if (error == 0 && leased.is_delayed)
+        return E_NOT_FOUND;
+    const uint64_t until_ms = context->stamp_ms + command->lease_ms;
+    if (error == 0)
+        return leased_extend(cacheq, context, queue, &leased, until_ms);
+    if (error != E_NOT_FOUND || !queue_can_lease(queue))
+        return error;
+    error = leases_take_returned(cacheq, context, queue, lease, &leased);
+    leased.until_ms = until_ms;
+    return error != 0 ? error : leased_put(cacheq, context, queue, &leased);
+}
+
+/* A nack or an extend copies its items, and may give them to waiting pops. So it is refused if they
+ * are more than one entry may handle. An id counts whatever its hand, because the command itself
+ * may hand the item out again. */
+static int leases_check_size(const struct cacheq *cacheq, const struct apply_context *context,
+                             const struct command *command, const struct queue_view *queue,
+                             struct worker_result *result)
+{
+    struct slice ids = command->leases;
+    uint64_t bytes = 0, largest = 0;
+
+    if (context->level < JOB_ID_LEVEL || command->operation == COMMAND_QUEUE_ACK ||
+        ids.len == LEASE_ID_BYTES)
+        return 0;
+    while (ids.len > 0) {
+        const struct lease_id lease =
+            handout_resolve(cacheq, lease_id_get(slice_cut(&ids, LEASE_ID_BYTES).data));
+        struct queue_job job;
+        int error = queue_find_number(cacheq->map, context->txn, queue, lease.number, &job);
+        if (error != 0 && error != E_NOT_FOUND)
+            return error;
+        if (error != 0 || lease.queue != queue->id)
+            continue;
+        const size_t len = queue_item_payload_len(&job.item);
+        bytes += len;
+        largest = len > largest ? len : largest;
+    }
+    if (bytes - largest > QUEUE_SETTLE_BYTES)
+        result->error = E_TRANSACTION_TOO_LARGE;
+    return 0;
+}
+
+static int leases_do(struct cacheq *cacheq, const struct apply_context *context,
+                     struct command *command, struct worker_result *result, lease_fn *function)
+{
+    uint8_t bytes[LEASE_ID_BYTES];
+    const struct slice ids = command->leases;
+    struct leases_acks acks = {.first_index = context->index};
+    struct queue_view queue;
+    bool found;
+
+    int error = queues_open(cacheq, context, command, &queue, result, &found);
+    if (found && command->operation == COMMAND_QUEUE_NACK_DEAD && queue.dead_len == 0)
+        result->error = E_CONFLICT;
+    else if (found)
+        error = leases_check_size(cacheq, context, command, &queue, result);
+    if (error != 0 || result->error != 0)
+        return error;
+    worker_result_add_u64(result, 0); /* for first_index */
+    for (size_t at = 0; at < ids.len && error == 0; at += LEASE_ID_BYTES) {
+        const struct lease_id id = lease_id_get((const uint8_t *)ids.data + at);
+        const struct lease_id lease = handout_resolve(cacheq, id);
+        error = lease.queue == queue.id ? function(cacheq, context, command, &queue, &lease, &acks)
+                                        : E_NOT_FOUND;
+        if (error != E_NOT_FOUND)
+            continue;
+        lease_id_put(bytes, &id);
+        worker_result_add(result, slice_of(bytes, sizeof(bytes)));
+        error = 0;
+    }
+    if (error == 0)
+        error = acked_flush(cacheq, context, &queue, &acks.pending);
+    bytes_put_u64(result->detail.data, acks.first_index);
+    if (context->is_transaction && result->detail.len > sizeof(acks.first_index))
+        result->error = E_LEASE_LOST;
+    return error != 0 ? error : ready_save(cacheq, context, command, &queue);
+}
+
+static int leases_ack(struct cacheq *cacheq, const struct apply_context *context,
+                      struct command *command, struct worker_result *result)
+{
+    return leases_do(cacheq, context, command, result, lease_ack);
+}
+
+static int leases_nack(struct cacheq *cacheq, const struct apply_context *context,
+                       struct command *command, struct worker_result *result)
+{
+    return leases_do(cacheq, context, command, result,
+                     command->refunds ? lease_refund : lease_nack);
+}
+
+static int leases_refund(struct cacheq *cacheq, const struct apply_context *context,
+                         struct command *command, struct worker_result *result)
+{
+    return leases_do(cacheq, context, command, result, lease_refund);
+}
+
+static int leases_bury(struct cacheq *cacheq, const struct apply_context *context,
+                       struct command *command, struct worker_result *result)
+{
+    return leases_do(cacheq, context, command, result, lease_bury);
+}
+
+static int leases_extend(struct cacheq *cacheq, const struct apply_context *context,
+                         struct command *command, struct worker_result *result)
+{
+    if (command->lease_ms != 0 && command->lease_ms != QUEUE_LEASE_KEPT)
+        return leases_do(cacheq, context, command, result, lease_extend);
+    result->error = E_BAD_COMMAND;
+    return 0;
+}
+
+const struct cacheq_command leases_commands[] = {
+    {COMMAND_QUEUE_ACK, leases_ack},
+    {COMMAND_QUEUE_NACK, leases_nack},
+    {COMMAND_QUEUE_EXTEND, leases_extend},
+    {COMMAND_QUEUE_NACK_REFUND, leases_refund},
+    {COMMAND_QUEUE_NACK_ERROR, leases_nack},
+    {COMMAND_QUEUE_NACK_DEAD, leases_bury},
+    {0, NULL},
+};
