@@ -1,6 +1,7 @@
 /* command.c - the table of commands, with their usage and help. */
 #include "insic/command.h"
 
+#include "base/terminated.h"
 #include "base/version.h"
 
 #define TOKEN COMMAND_NEEDS_TOKEN
@@ -8,7 +9,7 @@
 #define ADMIN COMMAND_NEEDS_ADMIN
 
 /* The fields of a body, one for each argument. */
-#define BODY(...) .fields = {__VA_ARGS__}
+#define BODY(...) .fields = {TERMINATED(struct command_field, {0}, __VA_ARGS__)}
 /* clang-format off */
 #define KEY_FIELD {"key"}
 #define VALUE_FIELD {"value", COMMAND_VALUE}

@@ -557,13 +557,14 @@ bool unknown_fields_tolerate_upgrade(struct request *request, const char *field,
 
 static const struct unknown_fields_restriction {
     const char *field;
-    const char *words[9]; /* words that other names for it contain; ends with NULL */
+    const char *const *words; /* words that other names for it contain; ends with NULL */
 } unknown_fields_restrictions[] = {
-    {"scope", {"scope"}},
-    {"rights", {"right", "perm", "read", "write", "publish", "subscribe", "access", "role"}},
-    {"prefix", {"prefix", "topic"}},
-    {"expires_in", {"expir", "ttl", "lifetime", "valid"}},
-    {"limits", {"quota"}},
+    {"scope", UNKNOWN_FIELDS_LIST("scope")},
+    {"rights", UNKNOWN_FIELDS_LIST("right", "perm", "read", "write", "publish", "subscribe",
+                                   "access", "role")},
+    {"prefix", UNKNOWN_FIELDS_LIST("prefix", "topic")},
+    {"expires_in", UNKNOWN_FIELDS_LIST("expir", "ttl", "lifetime", "valid")},
+    {"limits", UNKNOWN_FIELDS_LIST("quota")},
 };
 #define UNKNOWN_FIELDS_RESTRICTIONS                                                                \
     (sizeof(unknown_fields_restrictions) / sizeof(unknown_fields_restrictions[0]))
@@ -595,8 +596,8 @@ static bool unknown_fields_resembles(struct slice name,
 
 static bool unknown_fields_check_stray_limit(struct request *request, struct slice name)
 {
-    static const struct unknown_fields_restriction limit = {"subscribers",
-                                                            {"bytes", "per_second", "persecond"}};
+    const struct unknown_fields_restriction limit = {
+        "subscribers", UNKNOWN_FIELDS_LIST("bytes", "per_second", "persecond")};
     const char *mistake = "a limit has no effect outside the object 'limits'";
     if (!unknown_fields_resembles(name, &limit))
         return true;
