@@ -14,7 +14,7 @@
 #include "base/version.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
-#include "procs/gateway/api/queues.h"
+#include "procs/gateway/json/job.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/params.h"
@@ -237,7 +237,7 @@ int call_batches_parts(struct request *request, struct map *map, MDB_txn *txn)
            page_admit(&page, part.queue.len)) {
         json_open_object(page.out, NULL);
         json_put_string(page.out, "queue", part.queue);
-        queues_put_job(page.out, &part.job);
+        json_put_job(page.out, &part.job);
         json_close_object(page.out);
         last = part.job;
     }
@@ -267,7 +267,7 @@ static void batches_put_failure(struct buf *out, const struct batch_failure *fai
     const struct slice error[] = {slice_text(departures[failure->departure]), slice_text(": "),
                                   failure->error};
     json_open_object(out, NULL);
-    queues_put_job(out, &failure->job);
+    json_put_job(out, &failure->job);
     json_put_value(out, "value", batches_kept_value(failure));
     json_put_uint(out, "bytes", failure->bytes);
     json_put_joined(out, "error", error, failure->error.len > 0 ? 3 : 1);

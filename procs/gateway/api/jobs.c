@@ -9,6 +9,7 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/api/queues.h"
+#include "procs/gateway/json/job.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
@@ -155,16 +156,16 @@ static bool jobs_list_one(const struct queue_job *job, void *arg)
     if (failure != 0 || !page_admit(&list->page, shows_value ? queue_item_payload_len(item) : 0))
         return false;
     json_open_object(out, NULL);
-    queues_put_job(out, &item->job);
+    json_put_job(out, &item->job);
     if (list->only.queue != 0 || list->keyed.order_key.len > 0)
         json_put_text(out, "state", jobs_states[job->state]);
     if (shows_value && !jobs_put_value(list, item))
         return false;
     if (shows_value)
-        queues_put_headers(out, item->headers);
+        json_put_headers(out, item->headers);
     json_put_uint(out, "bytes", item->data.len);
     json_put_uint(out, "attempts", queue_item_attempts(item));
-    queues_put_priority(out, queue_number_priority(item->number));
+    json_put_priority(out, queue_number_priority(item->number));
     if (item->unique.len > 0)
         json_put_string(out, "unique", item->unique);
     if (item->order_key.len > 0)

@@ -36,12 +36,5 @@ uint64_t queues_item_version(const struct queue_item *item);
 
 /* Takes the "headers" of a push or a publish, in the request's memory. False after a refusal. */
 bool queues_take_headers(struct request *request, struct slice *out);
-/* Adds "headers" to an open object, unless there are none. */
-void queues_put_headers(struct buf *out, struct slice headers);
-
-/* Adds "job" to an open object, unless the item has none. */
-void queues_put_job(struct buf *out, const struct job_id *job);
-/* Adds "priority" to an open object, unless it is 0. */
-void queues_put_priority(struct buf *out, int8_t priority);
 
 #endif
