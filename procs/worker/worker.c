@@ -9,8 +9,8 @@
 #include "ipc/link_private.h"
 #include "procs/worker/apply/applier.h"
 #include "procs/worker/apply/backlog.h"
-#include "procs/worker/fetch.h"
 #include "procs/worker/place.h"
+#include "procs/worker/prefetch.h"
 #include "procs/worker/store/map_reserve.h"
 #include "procs/worker/store/store.h"
 #include "procs/worker/worker_state.h"
@@ -132,7 +132,7 @@ void worker_open_applier(struct worker *worker)
     if (error != 0)
         worker_fail(worker, "load", error);
     worker->applier.board = worker->board;
-    worker->applier.on_joined = fetch_joined;
+    worker->applier.on_joined = prefetch_joined;
     worker->applier.arg = worker;
     applier_show_shared(&worker->applier); /* before a new generation lets gateways read the map */
     worker->applier.changes.retention_bytes = worker->retention_bytes;

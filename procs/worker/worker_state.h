@@ -1,7 +1,7 @@
 /* worker_state.h - what the files of a state worker's process share. Only the loop's thread uses
  * it.
  *
- * Each file calls only those before it: place.c, fetch.c, worker.c, sweeper.c, results.c,
+ * Each file calls only those before it: place.c, prefetch.c, worker.c, sweeper.c, results.c,
  * commit.c, then siblings.c, gateways.c, worker_compaction.c, worker_snapshots.c, writeback.c,
  * stream.c and run.c.
  */
@@ -184,7 +184,7 @@ struct worker {
     struct worker_sibling siblings[PROC_WORKER_COUNT];
     struct verdicts verdicts;
     struct backlog backlog;
-    unsigned fetch_keys; /* for the next fetch_backlog */
+    unsigned prefetch_keys; /* for the next prefetch_backlog */
 
     struct worker_making making;
     struct worker_loading loading;

@@ -25,9 +25,9 @@ struct map_observer {
 
 enum { MAP_COPY, MAP_COMPACTION, MAP_OBSERVERS };
 
-struct map_fetch_credit { /* map_fetch.c */
-    uint64_t keys;        /* that may still be fetched */
-    uint64_t reads;       /* of the thread from the disk, at polled_ns */
+struct map_prefetch_credit { /* map_prefetch.c */
+    uint64_t keys;           /* that may still be prefetched */
+    uint64_t reads;          /* of the thread from the disk, at polled_ns */
     uint64_t polled_ns;
 };
 
@@ -48,7 +48,7 @@ struct map {
     uint64_t changed;   /* records of the state, without "meta" */
     struct map_work work;
     struct map_meter meter;
-    struct map_fetch_credit fetch_credit;
+    struct map_prefetch_credit prefetch_credit;
     struct map_checksum checksum;       /* as of the last commit */
     uint64_t sum_change;                /* by the open transaction */
     uint32_t seeds[MAP_DATABASE_COUNT]; /* for map_checksum_of */

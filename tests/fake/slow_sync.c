@@ -3,7 +3,7 @@
  * Each fsync and fdatasync first waits for the milliseconds in INSI_TEST_SYNC_MS, however much
  * there is to write. Network volumes behave like that.
  *
- * Each read of a fetch (shm/map/map_fetch.h) waits for those in INSI_TEST_FETCH_MS.
+ * Each read of a prefetch (shm/map/map_prefetch.h) waits for those in INSI_TEST_PREFETCH_MS.
  */
 #include <stdlib.h>
 #include <sys/syscall.h>
@@ -37,6 +37,6 @@ int fdatasync(int fd)
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): the system's is __fp */
 ssize_t preadv2(int fd, const struct iovec *parts, int count, off_t at, int flags)
 {
-    slow_down("INSI_TEST_FETCH_MS");
+    slow_down("INSI_TEST_PREFETCH_MS");
     return syscall(SYS_preadv2, fd, parts, count, at, 0L, flags);
 }

@@ -36,7 +36,7 @@ def skip_without_nowait(file):
         os.preadv(file.fileno(), [bytearray(1)], 0, os.RWF_NOWAIT)
     except OSError as error:
         if error.errno == errno.EOPNOTSUPP:
-            pytest.skip("nothing is fetched on this file system: set INSI_TEST_TMP to another")
+            pytest.skip("nothing is prefetched on this file system: set INSI_TEST_TMP to another")
         assert error.errno == errno.EAGAIN
 
 
@@ -60,7 +60,7 @@ def faults_and_reads(node, worker):
 
 
 @contextmanager
-def fetching(node, worker, kind):
+def prefetching(node, worker, kind):
     before = faults_and_reads(node, worker)
     yield names(kind)
     faults, reads = (b - a for a, b in zip(before, faults_and_reads(node, worker), strict=True))
@@ -89,11 +89,11 @@ def pipeline(root, calls):
 
 
 @pytest.mark.root
-def test_the_gateway_fetches_for_all_reads_of_values_and_counters(make_cold):
+def test_the_gateway_prefetches_for_all_reads_of_values_and_counters(make_cold):
     node = make_cold("single", "batch", "pipeline", "transaction")
     with closing(node.root()) as root:
         expect(root.post("/batchget", {"keys": names("first")}), 200)  # shows that the map is cold
-        with fetching(node, "gateway", "single") as keys:
+        with prefetching(node, "gateway", "single") as keys:
             assert {expect(root.get(key), 200).data for key in keys[1:]} == {VALUE}
             with socket.create_connection((node.http_host, node.http_port)) as connection:
                 token = f"Authorization: {node.settings.root_token()}"
@@ -101,25 +101,25 @@ def test_the_gateway_fetches_for_all_reads_of_values_and_counters(make_cold):
                 connection.sendall(request.encode())
                 connection.shutdown(socket.SHUT_WR)  # as netcat does
                 assert connection.makefile("rb").readline().startswith(b"HTTP/1.1 200")
-        with fetching(node, "gateway", "single") as keys:
+        with prefetching(node, "gateway", "single") as keys:
             assert {root.get_path("/atomic/get", key=key).json["value"] for key in keys} == {7}
-        with fetching(node, "gateway", "transaction") as keys:
+        with prefetching(node, "gateway", "transaction") as keys:
             calls = [{"call": "/get", "key": key} for key in keys]
             expect(root.post("/transaction", {"do": calls}), 200)
         for of, path, field, value in (
             ("values", "/get", "data", VALUE),
             ("atomics", "/atomic/get", "value", 7),
         ):
-            with fetching(node, "gateway", "batch") as keys:
+            with prefetching(node, "gateway", "batch") as keys:
                 found = expect(root.post("/batchget", {"keys": keys, "of": of}), 200).data
                 assert [item[field] for item in found] == [value] * COUNT
-            with fetching(node, "gateway", "pipeline") as keys:
+            with prefetching(node, "gateway", "pipeline") as keys:
                 found = pipeline(root, [{"call": f"{path}?key={key}"} for key in keys])
                 assert [item[field] for item in found] == [value] * COUNT
 
 
 @pytest.mark.root
-def test_only_one_request_of_a_turn_fetches_for_its_later_calls(make_cold):
+def test_only_one_request_of_a_turn_prefetches_for_its_later_calls(make_cold):
     """On a slow disk, all of them together would outlast a heartbeat."""
     node = make_cold("later")
     with closing(node.root()) as root:
@@ -149,28 +149,28 @@ def read_in_pieces(root, keys):
 
 
 @pytest.mark.root
-def test_storage_fetches_for_all_writes_of_values_and_counters(make_cold):
+def test_storage_prefetches_for_all_writes_of_values_and_counters(make_cold):
     node = make_cold("single", "batch", "transaction", "pieces")
     with closing(node.root()) as root:
         expect(root.batchset((key, "") for key in names("first")), 200)
         for call, fields in ("/set", {"value": "new"}), ("/atomic/add", {"delta": 1}):
-            with fetching(node, "storage", "single") as keys:
+            with prefetching(node, "storage", "single") as keys:
                 pipeline(root, [{"call": call, "body": {"key": key} | fields} for key in keys])
-            with fetching(node, "storage", "transaction") as keys:
+            with prefetching(node, "storage", "transaction") as keys:
                 calls = [{"call": call, "key": key} | fields for key in keys]
                 expect(root.post("/transaction", {"do": calls}, f"once {call}"), 200)
-        with fetching(node, "storage", "batch") as keys:
+        with prefetching(node, "storage", "batch") as keys:
             expect(root.batchset((key, "new") for key in keys), 200)
         for _ in range(4):  # the pieces themselves then reuse cached pages
             read_in_pieces(root, names("first"))
-        with fetching(node, "storage", "pieces") as keys:
+        with prefetching(node, "storage", "pieces") as keys:
             read_in_pieces(root, keys)
         for kind in "single", "batch", "transaction":
             found = expect(root.post("/batchget", {"keys": names(kind)}), 200).data
             assert {item["data"] for item in found} == {"new"}
 
 
-def test_entries_without_keys_to_fetch_still_share_commits(make_cold):
+def test_entries_without_keys_to_prefetch_still_share_commits(make_cold):
     node = make_cold()
     path = Path(maps.folder(node), "values.mdb")
     with closing(node.root()) as root:
@@ -183,9 +183,9 @@ def test_entries_without_keys_to_fetch_still_share_commits(make_cold):
 
 @pytest.mark.long
 @pytest.mark.watchdog
-def test_storage_is_not_taken_for_hung_during_a_long_fetch(make_cold):
+def test_storage_is_not_taken_for_hung_during_a_long_prefetch(make_cold):
     try:
-        slow = disk.preload("slow_sync") | {"INSI_TEST_FETCH_MS": "60"}
+        slow = disk.preload("slow_sync") | {"INSI_TEST_PREFETCH_MS": "60"}
     except disk.Unavailable as reason:
         pytest.skip(str(reason))
     node = make_cold(limits={"requestTimeout": "60s"})
@@ -198,4 +198,4 @@ def test_storage_is_not_taken_for_hung_during_a_long_fetch(make_cold):
         expect(root.batchset((key, "new") for key in names("first")), 200)
         seconds = time.monotonic() - began
     assert node.log.lacks("child_hung")
-    assert seconds > 7, "the fetch was too short to test the watchdog"
+    assert seconds > 7, "the prefetch was too short to test the watchdog"

@@ -3,8 +3,8 @@
  * The body says which map has the keys. So the handler takes it first, and read() follows. */
 
 #include "base/error.h"
-#include "procs/gateway/api/fetch.h"
 #include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/prefetch.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/admission.h"
 #include "procs/gateway/request/long_answer.h"
@@ -126,8 +126,8 @@ int call_batchget_read(struct request *request, struct map *map, MDB_txn *txn)
     struct batchget_item items[LIMIT_BATCH_ITEMS];
     size_t bytes = 0;
     if (batch->of != CHANGE_OF_CACHE &&
-        fetch_keys_defers(request, map, batch->of == CHANGE_OF_VALUES ? MAP_VALUES_DB : MAP_ATOMICS,
-                          batch->keys))
+        prefetch_keys_defers(
+            request, map, batch->of == CHANGE_OF_VALUES ? MAP_VALUES_DB : MAP_ATOMICS, batch->keys))
         return 0;
     for (unsigned i = 0; i < count; i++) {
         int error = batchget_find(request, map, txn, keys[i].text, now_ms, &items[i]);

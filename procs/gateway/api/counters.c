@@ -2,9 +2,9 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "procs/gateway/api/fetch.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
+#include "procs/gateway/api/prefetch.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 
@@ -21,7 +21,8 @@ int call_counters_get(struct request *request, struct map *map, MDB_txn *txn)
 {
     struct slice key;
     struct atomic_view atomic = {0};
-    if (!params_query_key(request, "key", &key) || fetch_key_defers(request, map, MAP_ATOMICS, key))
+    if (!params_query_key(request, "key", &key) ||
+        prefetch_key_defers(request, map, MAP_ATOMICS, key))
         return 0;
     int error = atomic_get(txn, map_database(map, MAP_ATOMICS), &request->who.scope, key, &atomic);
     if (error != 0 && error != E_NOT_FOUND)

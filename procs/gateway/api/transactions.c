@@ -20,8 +20,8 @@
 #include "base/version.h"
 #include "ipc/transaction.h"
 #include "procs/gateway/api/conditions.h"
-#include "procs/gateway/api/fetch.h"
 #include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/prefetch.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/admission.h"
 #include "procs/gateway/request/audit.h"
@@ -506,8 +506,8 @@ static bool transactions_take_calls(struct request *request, struct transaction 
     uint64_t until_ns = clock_boot_ns() + STEP_NS;
     do {
         struct request call;
-        if (!transaction->is_one_write && transaction->calls % FETCH_CALLS == 0)
-            fetch_transaction_calls(request, transaction->next, transaction->end);
+        if (!transaction->is_one_write && transaction->calls % PREFETCH_CALLS == 0)
+            prefetch_transaction_calls(request, transaction->next, transaction->end);
         request_init_call(&call, request, request->route, transaction->next);
         call.write.is_grouped = request->write.is_grouped;
         if (!transaction->is_one_write)

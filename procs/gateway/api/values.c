@@ -6,10 +6,10 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "ipc/command.h"
-#include "procs/gateway/api/fetch.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/api/polls.h"
+#include "procs/gateway/api/prefetch.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/audit.h"
 #include "procs/gateway/request/params.h"
@@ -64,7 +64,7 @@ int call_values_get(struct request *request, struct map *map, MDB_txn *txn)
     struct value_view value = {0};
     bool is_raw;
     if (!params_query_key(request, "key", &key) || !params_raw(request, &is_raw) ||
-        fetch_key_defers(request, map, MAP_VALUES_DB, key))
+        prefetch_key_defers(request, map, MAP_VALUES_DB, key))
         return 0;
     int error = value_get(txn, map_database(map, MAP_VALUES_DB), &request->who.scope, key, &value);
     const bool exists = error == 0;

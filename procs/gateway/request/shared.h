@@ -24,7 +24,7 @@ struct request_shared {
     uint64_t started_ns; /* boot time at which the node was started */
     struct timers *timers;
     struct steps steps;
-    struct wait fetch_turn; /* api/fetch.c */
+    struct wait prefetch_turn; /* api/prefetch.c */
 
     struct board *board;
     struct rate *rate;

@@ -12,7 +12,7 @@
 struct backlog_item {
     struct backlog_item *next;
     enum msg type;
-    bool is_fetched; /* procs/worker/fetch.h */
+    bool is_prefetched; /* procs/worker/prefetch.h */
     union {
         struct msg_apply apply;
         struct msg_apply_end end;

@@ -40,7 +40,7 @@ struct worker_kind {
      * memory (applier_can_rehearse). It runs often, so it must be quick. May be NULL. */
     int (*rewind)(void *arg, const struct map *map, MDB_txn *txn);
     /* Finds the database that has the key or the items of such a command, so that their pages can
-     * be fetched (procs/worker/fetch.h). False: it has none. May be NULL. */
+     * be prefetched (procs/worker/prefetch.h). False: it has none. May be NULL. */
     bool (*database_of)(int operation, enum map_database *out);
     worker_apply_fn *apply; /* for each command that is not OUTER (ipc/command_list.h) */
     /* After all calls of a part with an ack have succeeded. It may still put a refusal into the

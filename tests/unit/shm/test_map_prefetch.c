@@ -1,4 +1,4 @@
-/* Fetching the pages of many keys from a real LMDB file that is not in memory. */
+/* Prefetching the pages of many keys from a real LMDB file that is not in memory. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <stdio.h>
@@ -10,7 +10,7 @@
 #include "base/clock.h"
 #include "random_map.h"
 #include "shm/keys.h"
-#include "shm/map/map_fetch.h"
+#include "shm/map/map_prefetch.h"
 #include "shm/map/map_write.h"
 #include "tests/unit/lib/filled.h"
 
@@ -18,7 +18,7 @@
 #define DRAWN 100
 #define PAGE_BYTES 4096
 
-TestSuite(map_fetch, .init = random_map_init, .fini = random_map_fini, .timeout = 120);
+TestSuite(map_prefetch, .init = random_map_init, .fini = random_map_fini, .timeout = 120);
 
 static const struct scope scope;
 static unsigned drawn[DRAWN];
@@ -89,18 +89,18 @@ static void draw(unsigned limit)
 }
 
 /* Returns the number of rounds. */
-static unsigned fetch_drawn(bool is_for_writes)
+static unsigned prefetch_drawn(bool is_for_writes)
 {
-    struct map_fetch fetch = {0};
+    struct map_prefetch prefetch = {0};
     unsigned rounds = 0;
     do {
-        map_fetch_begin(&fetch, random_map, fetch.missing_level);
+        map_prefetch_begin(&prefetch, random_map, prefetch.missing_level);
         for (unsigned i = 0; i < DRAWN; i++)
-            map_fetch_key(&fetch, database_of(drawn[i]), &scope, name_of(drawn[i]));
+            map_prefetch_key(&prefetch, database_of(drawn[i]), &scope, name_of(drawn[i]));
         if (is_for_writes && rounds == 0)
-            map_fetch_free_pages(&fetch);
+            map_prefetch_free_pages(&prefetch);
         cr_assert_leq(++rounds, MAP_PAGES_DEPTH_MAX + 2);
-    } while (fetch.missing_level != 0);
+    } while (prefetch.missing_level != 0);
     return rounds;
 }
 
@@ -116,7 +116,7 @@ static void fill(void)
     random_seed(1);
     cr_assert_eq(map_open_writer(&random_map, random_folder, MAP_VALUES), 0);
     if (!knows_nowait())
-        cr_skip_test("nothing is fetched on the file system of /tmp");
+        cr_skip_test("nothing is prefetched on the file system of /tmp");
     put(NULL, KEYS);
     random_map_forget();
     draw(KEYS);
@@ -124,7 +124,7 @@ static void fill(void)
         cr_skip_test("/tmp is not on a disk");
 }
 
-Test(map_fetch, it_reads_the_pages_that_lookups_need_and_no_others)
+Test(map_prefetch, it_reads_the_pages_that_lookups_need_and_no_others)
 {
     fill();
     for (unsigned turn = 0; turn < 3; turn++) {
@@ -135,19 +135,19 @@ Test(map_fetch, it_reads_the_pages_that_lookups_need_and_no_others)
         const long needed = usage().ru_inblock - before;
         random_map_forget();
         before = usage().ru_inblock;
-        cr_assert_leq(fetch_drawn(false), 6, "one for each level");
+        cr_assert_leq(prefetch_drawn(false), 6, "one for each level");
         cr_assert_lt(usage().ru_inblock - before, needed + needed / 4);
         cr_assert_lt(get_drawn(), DRAWN / 20);
-        cr_assert_eq(fetch_drawn(false), 1, "all of them are cached");
+        cr_assert_eq(prefetch_drawn(false), 1, "all of them are cached");
     }
 }
 
-static void expect_free_pages_fetched(void)
+static void expect_free_pages_prefetched(void)
 {
     random_map_forget();
     for (unsigned i = 0; i < DRAWN; i++)
         drawn[i] = 2 * random_below(KEYS / 2); /* small values */
-    fetch_drawn(true);
+    prefetch_drawn(true);
     const uint64_t end = map_end(random_map);
     const long before = usage().ru_majflt;
     put(drawn, DRAWN);
@@ -155,16 +155,16 @@ static void expect_free_pages_fetched(void)
     cr_assert_lt(usage().ru_majflt - before, DRAWN / 4);
 }
 
-Test(map_fetch, it_reads_the_free_pages_of_one_long_list)
+Test(map_prefetch, it_reads_the_free_pages_of_one_long_list)
 {
     fill();
     put(NULL, KEYS);
     put(drawn, 1);
     put(drawn, 1);
-    expect_free_pages_fetched();
+    expect_free_pages_prefetched();
 }
 
-Test(map_fetch, it_reads_the_free_pages_of_many_short_lists)
+Test(map_prefetch, it_reads_the_free_pages_of_many_short_lists)
 {
     MDB_txn *reader;
     fill();
@@ -175,25 +175,25 @@ Test(map_fetch, it_reads_the_free_pages_of_many_short_lists)
     for (unsigned i = 0; i < DRAWN; i++)
         put(&drawn[i], 1);
     mdb_txn_abort(reader);
-    expect_free_pages_fetched();
+    expect_free_pages_prefetched();
 }
 
-Test(map_fetch, it_is_due_only_for_a_while_after_reads_from_the_disk)
+Test(map_prefetch, it_is_due_only_for_a_while_after_reads_from_the_disk)
 {
     fill();
     put(drawn, DRAWN);
-    cr_assert(map_fetch_is_due(random_map));
-    for (unsigned fetches = 0; map_fetch_is_due(random_map); fetches++) {
-        cr_assert_lt(fetches, 1000);
-        fetch_drawn(false);
+    cr_assert(map_prefetch_is_due(random_map));
+    for (unsigned prefetches = 0; map_prefetch_is_due(random_map); prefetches++) {
+        cr_assert_lt(prefetches, 1000);
+        prefetch_drawn(false);
     }
     put(drawn, DRAWN); /* the new pages cause faults, but no reads */
     for (const uint64_t end_ns = clock_boot_ns() + 3 * NS_PER_MS; clock_boot_ns() < end_ns;)
-        cr_assert(!map_fetch_is_due(random_map));
+        cr_assert(!map_prefetch_is_due(random_map));
 }
 
 /* Through the mapping, the missing part would be a SIGBUS, as a read error is. */
-Test(map_fetch, a_damaged_or_truncated_file_only_ends_it)
+Test(map_prefetch, a_damaged_or_truncated_file_only_ends_it)
 {
     fill();
     const unsigned pages = (unsigned)(map_end(random_map) / PAGE_BYTES);
@@ -208,6 +208,6 @@ Test(map_fetch, a_damaged_or_truncated_file_only_ends_it)
             cr_assert_eq(
                 ftruncate(map_fd(random_map), (off_t)(pages - (turn - 10) * 4) * PAGE_BYTES), 0);
         draw(KEYS);
-        fetch_drawn(true);
+        prefetch_drawn(true);
     }
 }
