@@ -186,7 +186,7 @@ int batches_wake(struct cacheq *cacheq, const struct apply_context *context, uin
     int error = batches_find_id(cacheq, context->txn, id, &batch);
     while (error == 0 && batch->state == BATCH_CANCELLED && batch->open > 0 &&
            !ready_step_is_over(step)) {
-        step->parts--;
+        step->work_left--;
         error = batches_cancel_part(cacheq, context, batch, &step->bytes);
     }
     if (error != 0)
@@ -194,7 +194,7 @@ int batches_wake(struct cacheq *cacheq, const struct apply_context *context, uin
     if (batch->state == BATCH_FILLING)
         batch->state = BATCH_ABANDONED;
     if (batch->open == 0 && !ready_step_is_over(step)) {
-        step->parts--;
+        step->work_left--;
         if (batch_name_is_hidden(batch_name(batch)))
             return batches_mark_deleted(cacheq, context->txn, batch);
         error = batches_end(cacheq, context, batch);

@@ -473,7 +473,7 @@ int ready_run(struct cacheq *cacheq, const struct apply_context *context, const 
 
     while (error == 0 && !ready_step_is_over(step) && queue_timers_is_due(queue, context)) {
         error = ready_do_first(cacheq, context, scope, queue, &step->bytes);
-        step->parts -= error == 0;
+        step->work_left -= error == 0;
     }
     return error == E_NOT_FOUND || error == E_TOO_LARGE ? 0 : error;
 }
@@ -486,7 +486,7 @@ static int ready_run_for_call(struct cacheq *cacheq, const struct apply_context 
     const size_t own_kept_bytes = effects->kept_bytes - effects->exempt_kept_bytes;
     const size_t own_deferred_bytes =
         effects->deferred_details.len - effects->exempt_deferred_bytes;
-    struct ready_step step = {.parts = QUEUE_DUE_PARTS};
+    struct ready_step step = {.work_left = QUEUE_DUE_PARTS};
 
     if (cacheq->applying.timer_bytes > context->kept_limit_bytes)
         return 0;

@@ -55,13 +55,13 @@ int ready_save(struct cacheq *cacheq, const struct apply_context *context,
                const struct command *command, struct queue_view *queue);
 
 struct ready_step {
-    unsigned parts; /* timers and waiters left to handle */
-    uint64_t bytes; /* of the items so far; the last one may exceed the budget */
+    unsigned work_left; /* how many timers, waiters or cancelled parts it may still handle */
+    uint64_t bytes;     /* of the items so far; the last one may exceed the budget */
 };
 
 static inline bool ready_step_is_over(const struct ready_step *step)
 {
-    return step->parts == 0 || step->bytes >= WAKE_STEP_BYTES;
+    return step->work_left == 0 || step->bytes >= WAKE_STEP_BYTES;
 }
 
 /* Does what is due in a queue until the step is over. */

@@ -35,8 +35,8 @@ static int wake_queue(struct cacheq *cacheq, const struct apply_context *context
 static int wake_first(struct cacheq *cacheq, const struct apply_context *context,
                       struct ready_step *step)
 {
-    const unsigned parts = MIN(step->parts, WAKE_TURN_PARTS);
-    struct ready_step turn = {parts, step->bytes};
+    const unsigned work = MIN(step->work_left, WAKE_TURN_PARTS);
+    struct ready_step turn = {work, step->bytes};
     MDB_val key, stored;
 
     cacheq->wake_ms = UINT64_MAX;
@@ -49,7 +49,7 @@ static int wake_first(struct cacheq *cacheq, const struct apply_context *context
     const uint64_t id = bytes_get_key_u64((const uint8_t *)key.mv_data + sizeof(uint64_t));
     error = stored.mv_size == 0 ? batches_wake(cacheq, context, id, &turn)
                                 : wake_queue(cacheq, context, &stored, &turn);
-    step->parts -= parts - turn.parts;
+    step->work_left -= work - turn.work_left;
     step->bytes = turn.bytes;
     return error;
 }
@@ -57,7 +57,7 @@ static int wake_first(struct cacheq *cacheq, const struct apply_context *context
 static int wake_all(struct cacheq *cacheq, const struct apply_context *context,
                     struct command *command, struct worker_result *result)
 {
-    struct ready_step step = {.parts = WAKE_STEP_PARTS};
+    struct ready_step step = {.work_left = WAKE_STEP_PARTS};
     unsigned visits = 0; /* even those that found nothing due */
     int error = 0;
 
@@ -66,7 +66,7 @@ static int wake_all(struct cacheq *cacheq, const struct apply_context *context,
     cacheq->applying.handover.is_wake = true;
     while (error == 0 && !ready_step_is_over(&step) && visits++ < WAKE_STEP_PARTS)
         error = wake_first(cacheq, context, &step);
-    worker_result_add_text(result, (int64_t)(WAKE_STEP_PARTS - step.parts));
+    worker_result_add_text(result, (int64_t)(WAKE_STEP_PARTS - step.work_left));
     return error == E_NOT_FOUND ? 0 : error;
 }
 
