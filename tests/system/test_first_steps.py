@@ -245,7 +245,7 @@ def test_the_examples_of_the_http_pages_print_what_they_show(development, namesp
 # ---- the README, and the tour of docs/guide/start.md
 
 SERVER = re.compile(r"^(make run|\./build/insid (--host|--as)\b[^&;|]*)$")
-NEEDS_PYPI = "pip install"  # tests/clients/test_guide.py runs these lines
+RUNS_ELSEWHERE = "pip install|make test"  # in tests/clients/test_guide.py, and in .ci/run
 USE_THE_KEY = """for url in ${INSI_ENDPOINT//,/ }; do
     ./build/insic --endpoint $url atomic add nodes 1
 done
@@ -364,7 +364,7 @@ def test_the_readmes_commands_work_as_printed(namespace, make_cluster):
     cluster = make_cluster()
     newcomer = Newcomer(namespace, source_tree(cluster.scratch.file("insi")))
     blocks = blocks_of("README.md") + [USE_THE_KEY] + blocks_of("docs/guide/start.md")
-    blocks = [re.sub(rf"(?m)^.*{NEEDS_PYPI}.*\n", "", block) for block in blocks]
+    blocks = [re.sub(rf"(?m)^.*({RUNS_ELSEWHERE}).*\n", "", block) for block in blocks]
     assert len(blocks) >= 5
     missing = dict(EXPECTED)
     try:
