@@ -136,7 +136,7 @@ static int date_take_zone(const char **at, int *out_minutes)
             return 0;
         }
     }
-    /* Only a year follows a zone. A word such as "p.m." is none, and no offset can replace it. */
+    /* Only a year follows a zone. A word such as "p.m." is not a zone, so no offset replaces it. */
     return (*at)[len + strspn(*at + len, " " DATE_DIGITS)] == '\0' ? E_CONFLICT : E_INVALID;
 }
 

@@ -29,7 +29,7 @@ int targets_choose(struct targets *targets, const struct options *options,
                    const struct config *config);
 void targets_fini(struct targets *targets);
 
-/* A target that is no node: `url` is the whole URL, and `name` omits its query. Returns false
+/* A target other than a node: `url` is the whole URL, and `name` omits its query. Returns false
  * unless it is one of HTTP or HTTPS without a user or a fragment. */
 bool target_from_url(struct target *target, const char *url);
 void target_fini(struct target *target);

@@ -53,7 +53,7 @@ static void exec_set_variables(const struct work *work)
     free(headers);
 }
 
-/* A service manager may send its SIGTERM to every process. That is no fault of the job. */
+/* A service manager may send its SIGTERM to every process. That is not the job's fault. */
 static bool exec_was_terminated(int status)
 {
     return child_is_stopping() && (WIFSIGNALED(status) ? WTERMSIG(status) == SIGTERM

@@ -32,7 +32,7 @@ void route_send_job(struct work_route *route, struct route_reply *out);
  * first signal. The reply needs no cleanup. */
 void route_probe(struct work_route *route, const char *secret, struct route_reply *out);
 
-/* What a user can do about a probe that has failed; NULL: its problem is clear enough. */
+/* Returns advice for the user about a failed probe; NULL: its problem is clear enough. */
 const char *route_advise(const struct route_reply *reply);
 
 #endif

@@ -177,7 +177,7 @@ export class Lease {
     isRenewal = false,
   ): Promise<void> {
     const move = async () => {
-      if (isRenewal && this.#end > now() + ttl) return; // It has waited behind a longer extension.
+      if (isRenewal && this.#end > now() + ttl) return; // A longer extension has preceded it.
       // Any attempt may be the one that counts, so the time runs from the first.
       const sentAt = now();
       this.#extensions?.forgetEnded();

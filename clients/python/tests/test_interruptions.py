@@ -171,7 +171,7 @@ def test_an_interrupted_pause_does_not_block_later_ones(db):
         assert not run(closed.wait(0))
 
 
-def test_a_wait_ends_although_a_handler_outlasts_its_timeout(db):
+def test_a_wait_ends_although_a_handler_runs_past_its_timeout(db):
     earlier = signal.signal(signal.SIGUSR1, lambda *_: time.sleep(0.1))
     sender = threading.Timer(0.02, signal.pthread_kill, (threading.get_ident(), signal.SIGUSR1))
     sender.start()

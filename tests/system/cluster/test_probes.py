@@ -107,7 +107,7 @@ def sending(data):
 
 @pytest.fixture
 def answers(tls):
-    """What proxies do whose node is dead."""
+    """Behaves like a proxy whose node is dead."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tls["cert"], tls["key"])
     return [

@@ -40,7 +40,7 @@ class ShutOut:
                 self._probe()
 
     def continues(self) -> bool:
-        """Probes once the rest is over. Raises the error of an outage that is no refusal."""
+        """Probes once the rest is over. Raises the error of an outage that is not a refusal."""
         if self.is_active and now() >= self._rests_until:
             self._probe()
         return self.is_active and now() < self._rests_until

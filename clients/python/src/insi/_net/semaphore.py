@@ -23,7 +23,7 @@ class Semaphore:
         self._line: OrderedDict[object, Mailbox[bool]] = OrderedDict()
 
     async def run(self, call: Callable[..., Coro[T]], *arguments: Any) -> T:
-        """This is no context manager, because an interruption can skip `__aexit__`."""
+        """This is not a context manager, because an interruption can skip `__aexit__`."""
         park_inherited_task()  # before it takes a place of the child
         if self._lock._is_owned():  # nobody can leave until this signal's handler returns
             return await call(*arguments)

@@ -74,7 +74,7 @@ class _Flag:
 
 
 class _Mailbox(Generic[T]):
-    """Before Python 3.13, SimpleQueue waits for ever if a signal's handler outlasts its timeout."""
+    """Before Python 3.13, SimpleQueue hangs if its timeout ends while a signal's handler runs."""
 
     def __init__(self) -> None:
         self._items: deque[T] = deque()
