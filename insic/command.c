@@ -64,6 +64,7 @@
 
 #define RAW "--raw: print the value without a newline after it."
 
+/* A new command also needs its name in command_overview (command_run.c). */
 const struct insic_command command_table[] = {
     {"get", "<key> [--raw]", TOKEN, "print the value of a key\n" RAW, .path = "/get",
      .prints = "data", .type = JSON_STRING, .missing = "key '%' not found"},

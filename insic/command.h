@@ -35,7 +35,7 @@ struct insic_command {
     const char *name;      /* up to three words: "get", "api add" */
     const char *arguments; /* the usage text: "<key> [offset]" (arguments.h) */
     enum command_needs needs;
-    const char *help; /* a line for the overview, then details */
+    const char *help; /* a line for 'insic help --all', then details */
     /* Returns 0, or an E_ code after reporting the error. A negative number is an exit status of
      * its own. The arguments are valid UTF-8, except the words of another program's command. NULL:
      * the command is one call of the API, described by the members below (command_call). */
@@ -72,7 +72,6 @@ void command_print_group(FILE *out, const char *group);
 bool command_is_group(const char *group);
 
 void command_print_help(FILE *out, const struct insic_command *command); /* one command */
-void command_print_overview(FILE *out); /* flags and all commands */
 
 /* Checks the words of the command line, opens a client and runs the command. */
 int command_run(const struct options *options);

@@ -12,6 +12,68 @@
 #define COMMAND_USAGE_BYTES 256
 #define COMMAND_GROUP_BYTES 64
 
+#define COMMAND_TITLE "insic - the command line of INSI\n\n  insic [flags] <command> [arguments]\n"
+
+/* Names every row of command_table; "a b|c" stands for "a b" and "a c". A test checks that. */
+static const char command_overview[] = COMMAND_TITLE
+    "\n"
+    "Data:\n"
+    "  get|set|delete                      read, write or delete the value of a key\n"
+    "  setnx|cas                           write a value if it is missing, or unchanged\n"
+    "  bump|append                         add a number or a text to a value\n"
+    "  batchget|batchset|batchdelete       read, write or delete many keys at once\n"
+    "  iterate prefix                      list keys\n"
+    "  export|import                       save keys and values as JSON, or load them\n"
+    "  cache get|set|delete|setnx|cas|bump|touch|iterate|batchget   entries that expire\n"
+    "  atomic new|get|add|delete|iterate|batchget                   counters\n"
+    "  blob put|get|stat|delete|list                                files\n"
+    "  transaction                         make several calls in one write: all or none\n"
+    "\n"
+    "Jobs:\n"
+    "  work                                run a command, or call a route, for each job\n"
+    "  queue new|list|length|schedules|pause|resume|purge|delete    manage queues\n"
+    "  queue push|pop|peek|ack|nack|extend                          add and take jobs\n"
+    "  queue items|retry|move|now|remove                            inspect and repair jobs\n"
+    "  queue batch new|seal|cancel|delete|get|list|parts|failures   jobs that end in a final job\n"
+    "\n"
+    "Events and locks:\n"
+    "  publish|subscribe                   send the events of a topic, or print them\n"
+    "  watch                               follow the changes of keys\n"
+    "  lock                                run a command while holding a lock\n"
+    "  holders|unlock                      show who holds a lock, or release it\n"
+    "  lock list                           list locks with their holders\n"
+    "\n"
+    "Access:\n"
+    "  api add|list|verify|limit|revoke|delete                      API keys and their tenants\n"
+    "  alias add|list|delete                                        aliases of your API key\n"
+    "  token|limits                        print a short-lived token, or your limits\n"
+    "\n"
+    "Operations:\n"
+    "  ping|ready|cluster|metrics          show the state of a node, or of the cluster\n"
+    "  join|remove|reconcile|transfer      change the members of the cluster, or its leader\n"
+    "  backup|archive                      save the cluster's state, or also all later writes\n"
+    "  undo keys|queue|tenant              bring back what was deleted or overwritten\n"
+    "  copy keys|queue|tenant              copy data from a rescue node\n"
+    "\n"
+    "'insic help <command>' explains one. 'insic help --all' lists all with their arguments.\n";
+
+static const char command_flags[] =
+    "\n"
+    "Flags:\n"
+    "  --config FILE     the configuration (default: cluster.yaml, insi-data/cluster.yaml)\n"
+    "  --target NODE     ask only this node of the configuration\n"
+    "  --endpoint URL    ask this server, such as http://127.0.0.1:8443; or $INSI_ENDPOINT\n"
+    "  --root            use the root token from the configuration\n"
+    "  --key TOKEN       use this token; other users may see it in the list of processes\n"
+    "  --timeout 10s     give up after this time\n"
+    "  -o text|json      json: print the server's response unchanged, on one line\n"
+    "  --exit-codes      exit with status 3 for \"not found\" and conflicts\n"
+    "  --                treat all following words as arguments\n"
+    "  --help, --version\n"
+    "\n"
+    "The token comes from --root, else from --key, else from $INSI_API_KEY.\n"
+    "Exit status: 0 done, 1 refused or failed, 2 wrong usage.\n";
+
 static const struct {
     const char *usage, *help;
 } command_conditions[] = {
@@ -95,6 +157,8 @@ void command_print_group(FILE *out, const char *group)
 void command_print_help(FILE *out, const struct insic_command *command)
 {
     command_print_usage(out, command);
+    if (command->more_flags)
+        fprintf(out, "      %s\n", command->more_flags);
     fprintf(out, "\n%c%s\n", command->help[0] & ~0x20, command->help + 1); /* capital letter */
     if (!command->conditions)
         return;
@@ -104,13 +168,9 @@ void command_print_help(FILE *out, const struct insic_command *command)
             fprintf(out, "  %s\n", command_conditions[i].help);
 }
 
-void command_print_overview(FILE *out)
+static void command_print_all(FILE *out)
 {
-    fputs("insic - the command line of INSI\n"
-          "\n"
-          "  insic [flags] <command> [arguments]\n"
-          "\n",
-          out);
+    fputs(COMMAND_TITLE "\n", out);
     for (const struct insic_command *command = command_table; command->name; command++) {
         int width = fprintf(out, "  %s %s", command->name, command->arguments);
         if (width > 42) {
@@ -123,23 +183,14 @@ void command_print_overview(FILE *out)
         if (command->conditions)
             fprintf(out, "      %s\n", command->conditions);
     }
-    fputs("  help [command]                            explain one command\n"
-          "\n"
-          "Flags:\n"
-          "  --config FILE     the configuration (default: cluster.yaml, insi-data/cluster.yaml)\n"
-          "  --target NODE     ask only this node of the configuration\n"
-          "  --endpoint URL    ask this server, such as http://127.0.0.1:8443; or $INSI_ENDPOINT\n"
-          "  --root            use the root token from the configuration\n"
-          "  --key TOKEN       use this token; other users may see it in the list of processes\n"
-          "  --timeout 10s     give up after this time\n"
-          "  -o text|json      json: print the server's response unchanged, on one line\n"
-          "  --exit-codes      exit with status 3 for \"not found\" and conflicts\n"
-          "  --                treat all following words as arguments\n"
-          "  --help, --version\n"
-          "\n"
-          "The token comes from --root, else from --key, else from $INSI_API_KEY.\n"
-          "Exit status: 0 done, 1 refused or failed, 2 wrong usage.\n",
-          out);
+    fputs("  help [command] [--all]                    explain one command, or list all\n", out);
+    fputs(command_flags, out);
+}
+
+static void command_print_overview(FILE *out)
+{
+    fputs(command_overview, out);
+    fputs(command_flags, out);
 }
 
 static int command_refuse_words(char *const *words, unsigned count)
@@ -267,7 +318,7 @@ static int command_run_one(const struct options *options, const struct insic_com
     return error;
 }
 
-/* "insic help", "insic help api add", "insic api add --help" */
+/* "insic help", "insic help --all", "insic help api add", "insic api add --help" */
 static int command_help(char *const *words, unsigned count)
 {
     char group[COMMAND_GROUP_BYTES];
@@ -275,6 +326,8 @@ static int command_help(char *const *words, unsigned count)
     const struct insic_command *command = command_find(words, count, &used);
     if (count == 0)
         command_print_overview(stdout);
+    else if (strcmp(words[0], "--all") == 0)
+        command_print_all(stdout); /* the shell's completion and the manual page parse this */
     else if (command)
         command_print_help(stdout, command);
     else if (command_find_group(words, count, group) > 0)

@@ -2,7 +2,10 @@
 # $1: insic or insid; $2: the words before the cursor; $3: the word at the cursor
 _insi_words()
 {
-    "$1" --help 2>/dev/null | awk -v program="${1##*/}" -v before="$2" -v typed="$3" '
+    case ${1##*/} in
+    insic) "$1" help --all ;;
+    *) "$1" --help ;;
+    esac 2>/dev/null | awk -v program="${1##*/}" -v before="$2" -v typed="$3" '
     {
         sub("^  " program " ", "  ")
         if (program == "insic" && /^ +\[--/) { # the conditions of the command above

@@ -17,7 +17,7 @@ echo .SH DESCRIPTION
 "$program" --help | sed 1,2d | verbatim
 if [ "$name" = insic ]; then
     echo .SH COMMANDS
-    "$program" --help | sed -n 's/^  \([a-z]\+\( [a-z]\+\)*\)\( [ <[-].*\)\?$/\1/p' |
+    "$program" help --all | sed -n 's/^  \([a-z]\+\( [a-z]\+\)*\)\( [ <[-].*\)\?$/\1/p' |
         grep -vx -e insic -e help | while read -r command; do
         echo ".SS $command"
         "$program" help $command </dev/null | verbatim

@@ -1,6 +1,7 @@
 """Runs insic with nothing from the environment that could change what it does."""
 
 import os
+import re
 import signal
 import subprocess
 import threading
@@ -13,6 +14,18 @@ BUILD = os.environ.get("INSI_BUILD") or os.path.abspath(
 )
 INSIC = os.path.join(BUILD, "insic")
 KEY = "insi_" + "k" * 43
+
+
+def listed_commands(text):
+    """The commands that `insic help --all` has printed, each with its flags."""
+    commands = {}
+    for line in text.partition("\nFlags:\n")[0].splitlines():
+        if found := re.match(r"  ([a-z]+(?: [a-z]+)*)((?: \S+)*)", line):
+            flags = commands[found[1]] = set(re.findall(r"--[a-z-]+", found[2]))
+        elif line.lstrip().startswith("[--"):
+            flags.update(re.findall(r"--[a-z-]+", line))
+    del commands["insic"], commands["help"]
+    return commands
 
 
 @dataclass

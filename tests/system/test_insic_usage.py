@@ -8,7 +8,7 @@ import pytest
 from fake_server import FakeServer, SilentPort, answer, refusal
 from harness import timing
 from harness.terminal import on_a_terminal
-from insic_tool import KEY
+from insic_tool import KEY, listed_commands
 
 API_ADD = "--root api add <name> [--scope ID] [--rights read] [--prefix a/] [--expires-in 24h]"
 
@@ -294,12 +294,27 @@ COMMANDS = {
 }
 
 
-@pytest.mark.parametrize("how", [["help"], ["--help"], ["-h"], ["-o", "json", "--help"]])
-def test_help_shows_every_command_and_flag(insic, how):
+def test_help_names_every_command_in_60_lines(insic):
+    overview = insic("help").text
+    assert len(overview.splitlines()) <= 60
+    named = []
+    for group, names in re.findall(r"^  ((?:[a-z]+ )*)([a-z|]+)  ", overview, re.M):
+        named += [group + name for name in names.split("|")]
+    assert sorted(named) == sorted(listed_commands(insic("help", "--all").text))
+    for how in ["--help"], ["-h"], ["-o", "json", "--help"]:
+        assert insic(*how).text == overview
+
+
+def test_help_lists_all_commands_with_their_arguments(insic):
+    text = insic("help", "--all").text
+    for usage in COMMANDS.values():
+        assert re.search(rf"^  {re.escape(usage.removeprefix('--root '))}\s", text, re.M)
+
+
+@pytest.mark.parametrize("how", [["help"], ["help", "--all"]])
+def test_help_shows_the_general_flags(insic, how):
     run = insic(*how)
     assert (run.status, run.err) == (0, b"")
-    for usage in COMMANDS.values():
-        assert re.search(rf"^  {re.escape(usage.removeprefix('--root '))}\s", run.text, re.M)
     for flag in ["--config", "--target", "--endpoint", "--root", "--key", "--timeout", "-o", "--"]:
         assert f"\n  {flag}" in run.text
     assert all(len(line) <= 100 for line in run.text.splitlines())
@@ -313,7 +328,8 @@ def test_help_of_a_command_shows_its_usage(insic, command):
     for how in (["help", *words], ["--help", *words], [*words, "--help"], [*words, "-h"]):
         run = insic(*how)
         assert (run.status, run.err) == (0, b"")
-        assert run.text.startswith(f"Usage: insic {COMMANDS[command]}\n\n")
+        usage = re.escape(f"Usage: insic {COMMANDS[command]}\n")
+        assert re.match(rf"{usage}( +\[--.*\n)*\n", run.text)
 
 
 def test_help_of_half_a_command(insic):

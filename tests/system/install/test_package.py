@@ -13,6 +13,7 @@ from harness import binaries
 from harness.machine import Machine, make
 from harness.namespace import Unavailable
 from harness.rescue import undo_keys_script
+from insic_tool import Tool, listed_commands
 
 CONFIG = "/etc/insi/cluster.yaml"
 SERVES = "insic --target node0 ready --wait 20s >/dev/null"
@@ -182,7 +183,13 @@ def test_the_shell_completes_what_the_help_lists(tmp_path):
     assert complete(tmp_path, "insid", "--as", "node0", "--d") == ["--diagnose"]
     assert complete(tmp_path, "insid", "ctl", "status", "--") == ["--as"]
     manual = (tmp_path / "share/man/man1/insic.1").read_text("utf-8")
-    assert ".SS queue pop\n" in manual and ".SS queue batch seal\n" in manual
+    sections = dict(part.split("\n", 1) for part in manual.replace("\\-", "-").split("\n.SS ")[1:])
+    commands = listed_commands(Tool(tmp_path)("help", "--all").text)
+    assert sections.keys() == commands.keys() >= {"queue pop", "queue batch seal"}
+    assert {"--lease", "--follow-up"} <= commands["queue new"] and "--fence" in commands["set"]
+    for command, flags in commands.items():
+        assert flags <= set(re.findall(r"--[a-z-]+", sections[command])), command
+        assert flags <= set(complete(tmp_path, "insic", *command.split(), "--")), command
     manual = (tmp_path / "share/man/man8/insi-offsite.8").read_text("utf-8")
     assert ".SH NAME\ninsi-offsite \\- copy" in manual and "fetch REMOTE DIR" in manual
 
