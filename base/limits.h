@@ -25,6 +25,7 @@
 #define LIMIT_QUEUE_ERROR_BYTES 1024                   /* error text of a nack; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_RATE 1000000000                    /* largest rate_limit; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_RATE_MS (31ull * 24 * 3600 * 1000) /* rate_per, pause_for; 400 BAD_REQUEST */
+#define LIMIT_QUEUE_RUNS_MS (31ull * 24 * 3600 * 1000) /* keep_runs; 400 BAD_REQUEST */
 
 /* What a batch of jobs keeps of its failed parts. They are a part of the log's format. */
 #define LIMIT_BATCH_FAILURES 10000      /* it only counts the others */

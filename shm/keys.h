@@ -20,7 +20,7 @@
  *     quotas    see shm/quota.h; the other maps have it, too
  *   volatile.mdb
  *     meta, sessions, pieces, keyed, slots, refusals, doomed, changes as above;
- *     the rest see shm/volatile.h, shm/queue_batches.h and shm/queue_groups.h
+ *     the rest see shm/volatile.h, shm/queue_batches.h, shm/queue_runs.h and shm/queue_groups.h
  *   events.mdb
  *     meta, sessions, pieces, keyed, slots, refusals, doomed as above;
  *     the rest see shm/ring.h and shm/queue_groups.h

@@ -97,6 +97,7 @@
     X(COUNTER, NODE, transactions_refused_total, "Proposed transactions with a refused call.")     \
     X(GAUGE, NODE, queue_leased_items, "Items that clients have with a lease.")                    \
     X(GAUGE, NODE, queue_delayed_items, "Items that can be popped later.")                         \
+    X(GAUGE, NODE, queue_runs_bytes, "Size of the past runs that queues keep.")                    \
     X(COUNTER, NODE, queue_expired_items_total, "Items that waited longer than expire_after.")     \
     X(COUNTER, NODE, queue_discarded_items_total, "Expired items whose queue had no dead queue.")  \
     X(COUNTER, NODE, queue_dead_items_total, "Items that moved to a queue for dead ones.")

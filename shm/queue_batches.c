@@ -196,6 +196,17 @@ int batch_next_part(const struct map *map, MDB_txn *txn, uint64_t id, struct job
 
 /* ---- failures ---- */
 
+const char *departure_name(enum departure departure)
+{
+    static const char *const names[] = {
+        [DEPARTURE_COMPLETED] = "completed", [DEPARTURE_DEAD] = "dead",
+        [DEPARTURE_EXPIRED] = "expired",     [DEPARTURE_REMOVED] = "removed",
+        [DEPARTURE_MOVED] = "moved",         [DEPARTURE_PURGED] = "purged",
+        [DEPARTURE_CANCELLED] = "cancelled"};
+
+    return names[departure];
+}
+
 size_t batch_failure_len(const struct batch_failure *failure)
 {
     uint8_t job[JOB_ID_BYTES];

@@ -109,6 +109,7 @@ enum departure { /* why a job has left its queue; the numbers are stored */
                  DEPARTURE_PURGED,
                  DEPARTURE_CANCELLED
 };
+const char *departure_name(enum departure departure); /* as clients see it */
 
 struct batch_failure {
     enum departure departure;

@@ -11,6 +11,7 @@
 #include "procs/cacheq/eviction.h"
 #include "procs/cacheq/queues/batches.h"
 #include "procs/cacheq/queues/groups.h"
+#include "procs/cacheq/queues/ledgers.h"
 #include "procs/cacheq/queues/queue_timers.h"
 #include "procs/cacheq/queues/queues.h"
 #include "procs/cacheq/queues/waiters.h"
@@ -29,6 +30,8 @@ static const struct {
     {"evictable_bytes", offsetof(struct cacheq, evictable_bytes)},
     {"acked_bytes", offsetof(struct cacheq, acked_bytes)},
     {"evictable_writes", offsetof(struct cacheq, evictable_writes)},
+    {"runs_bytes", offsetof(struct cacheq, runs_bytes)},
+    {"last_run", offsetof(struct cacheq, last_run)},
 };
 
 /* ---- deleted scopes ---- */
@@ -136,6 +139,7 @@ static void cacheq_show(const struct cacheq *cacheq, MDB_txn *txn)
     metric_set(&metrics->cache_spare_bytes, cacheq_spare_bytes(cacheq));
     metric_set(&metrics->queue_leased_items, cacheq->leased_count);
     metric_set(&metrics->queue_delayed_items, timers > others ? timers - others : 0);
+    metric_set(&metrics->queue_runs_bytes, cacheq->runs_bytes);
 }
 
 int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn)
@@ -157,6 +161,8 @@ int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn)
         error = queues_load(cacheq, map, txn);
     if (error == 0)
         error = queue_timers_load(cacheq, txn);
+    if (error == 0)
+        error = ledgers_load(cacheq, txn);
     if (error == 0)
         error = waiting_load(&cacheq->waiting, map, txn);
     if (error == 0)
@@ -195,6 +201,9 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->batch_names = map_database(map, MAP_BATCH_NAMES);
     cacheq->parts = map_database(map, MAP_PARTS);
     cacheq->failures = map_database(map, MAP_FAILURES);
+    cacheq->runs = map_database(map, MAP_RUNS);
+    cacheq->run_jobs = map_database(map, MAP_RUN_JOBS);
+    cacheq->ledgers = map_database(map, MAP_LEDGERS);
     cacheq->evictable = map_database(map, MAP_EVICTABLE);
     cacheq->evictable_ranks = map_database(map, MAP_EVICTABLE_RANKS);
     cacheq->acked_order = map_database(map, MAP_ACKED_ORDER);
@@ -272,7 +281,7 @@ static cacheq_apply_fn *cacheq_function(enum command_operation operation)
     static const struct cacheq_command *const lists[] = {
         cache_commands,  queues_commands,  pops_commands,    leases_commands,
         jobs_commands,   sweep_commands,   waiters_commands, wake_commands,
-        groups_commands, batches_commands, cacheq_commands};
+        groups_commands, batches_commands, runs_commands,    cacheq_commands};
 
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (const struct cacheq_command *command = lists[i]; command->apply != NULL; command++) {

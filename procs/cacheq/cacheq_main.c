@@ -11,6 +11,7 @@
 #include "procs/cacheq/cacheq.h"
 #include "procs/cacheq/eviction.h"
 #include "procs/cacheq/queues/pops.h"
+#include "procs/cacheq/queues/runs.h"
 #include "procs/cacheq/state.h"
 #include "procs/worker/run.h"
 #include "procs/worker/worker.h"
@@ -52,6 +53,12 @@ static uint64_t cacheq_next_wake(const void *state, struct command *command)
 
     *command = (struct command){.operation = COMMAND_QUEUE_WAKE};
     return of->wake_ms;
+}
+
+static uint64_t cacheq_next_run_sweep(const void *state, struct command *command)
+{
+    *command = (struct command){.operation = COMMAND_RUNS_SWEEP};
+    return runs_next_sweep_ms(state);
 }
 
 static void cacheq_configured(void *arg, const struct config *config)
@@ -162,6 +169,7 @@ static const struct sweeper_job cacheq_sweepers[] = {
     {cacheq_next_sweep, &cacheq, &cacheq.sweeps, .pause_ms = CACHEQ_SWEEP_PAUSE_MS},
     {cacheq_next_expiry, &cacheq, &cacheq.expiries, .pause_ms = CACHEQ_SWEEP_PAUSE_MS},
     {cacheq_next_wake, &cacheq, &cacheq.wakings, .pause_ms = CACHEQ_WAKE_PAUSE_MS},
+    {cacheq_next_run_sweep, &cacheq, &cacheq.run_sweeps, .pause_ms = CACHEQ_SWEEP_PAUSE_MS},
     {.next = NULL},
 };
 

@@ -9,8 +9,8 @@
  * The files of the cache are in cache/, and those of queues in queues/. Neither folder includes the
  * other. Across the folders, the files form layers, and each calls only those before it:
  *
- *   records    small_scopes.c, evictable.c, entries.c; expiries.c, origins.c, items.c, order.c,
- *              queue_timers.c, queues.c, repeats.c, holds.c, leased.c, acked.c
+ *   records    small_scopes.c, evictable.c, entries.c; ledgers.c, runs.c; expiries.c, origins.c,
+ *              items.c, order.c, queue_timers.c, queues.c, repeats.c, holds.c, leased.c, acked.c
  *   movement   eviction.c, admission.c, batches.c, departures.c, retrial.c, handout.c, waiters.c,
  *              ready.c
  *   commands   cache.c; jobs.c, queue_commands.c, pops.c, leases.c, groups.c, sweep.c,
@@ -40,8 +40,8 @@
 #define CACHE_FULL_EXPIRES 4096     /* base budget of expirations for a write above the limit */
 #define EXPIRE_STEP_ENTRIES 512     /* per CACHE_EXPIRE */
 #define EXPIRE_STEP_WAITERS 256     /* per CACHE_EXPIRE */
-#define SWEEP_STEP_PARTS 1024       /* items and waiters per QUEUE_SWEEP */
-#define SWEEP_STEP_BYTES (1u << 20) /* item bytes per QUEUE_SWEEP; the last item may exceed it */
+#define SWEEP_STEP_PARTS 1024       /* items, waiters or runs per sweep */
+#define SWEEP_STEP_BYTES (1u << 20) /* their bytes per sweep; the last one may exceed it */
 #define QUEUE_LEASED_BYTES 64       /* size of a leased item in addition to that of an item */
 #define QUEUE_JOB_BYTES 64          /* overhead of a record in "jobs" or a like index */
 #define QUEUE_NAME_BYTES 64         /* overhead of a record in "unique", "order_keys" or "holds" */
@@ -58,7 +58,7 @@
 #define WAKE_TURN_PARTS 64          /* timers of one queue before the next one's turn */
 #define QUEUE_WAITERS 8192          /* per queue; further pops do not wait: E_QUEUE_EMPTY */
 #define CACHEQ_KEEP_BYTES (64u << 10) /* capacity that cacheq.item keeps for reuse */
-#define CACHEQ_NUMBERS 5
+#define CACHEQ_NUMBERS 7
 
 struct cacheq_overdraft { /* the overdraft of a transaction that acks a job (admission.h) */
     int64_t bytes;        /* added, less those freed */
@@ -83,6 +83,7 @@ struct cacheq_applying { /* effects of the current log entry's commands so far *
     struct cacheq_overdraft over_limit, over_quota;
     struct cacheq_handover handover;
     uint64_t timer_bytes; /* kept_bytes of the timers that its calls have run (ready.h) */
+    uint64_t run_bytes;   /* the values and headers that its runs have kept whole (runs.h) */
 };
 
 struct cacheq_discarding { /* the last queue that has deleted an expired item, for the log */
@@ -106,6 +107,7 @@ struct cacheq {
     MDB_dbi cache, deadlines, queues, items, deleted;
     MDB_dbi leased, timers, wakes, acked, taken, jobs, unique, blocked, order_keys, suspects, holds;
     MDB_dbi expiry_times, origins, batches, batch_names, parts, failures;
+    MDB_dbi runs, run_jobs, ledgers;
     MDB_dbi evictable, evictable_ranks, acked_order;
     struct deleted_scopes deleted_scopes;
     struct eras eras;
@@ -122,9 +124,14 @@ struct cacheq {
     uint64_t newest_queue; /* the highest id of a queue with items */
     uint64_t last_queue;   /* the highest id, if an entry created several queues */
     uint64_t wake_ms;      /* no queue has something to do earlier; UINT64_MAX: there is none */
+    /* The size of all past runs, and the last number that a run or a ledger has got. Both are in
+     * "meta", under the same names. */
+    uint64_t runs_bytes, last_run;
+    uint64_t runs_due_ms; /* no ledger is due earlier; UINT64_MAX: there is none */
     uint64_t deleted_count;
-    struct waiting waiting;                     /* pops that wait */
-    uint64_t purges, sweeps, expiries, wakings; /* applied commands of each sweeper job */
+    struct waiting waiting; /* pops that wait */
+    uint64_t purges, sweeps, expiries, wakings,
+        run_sweeps; /* applied commands of each sweeper job */
     uint64_t dead_items, expired_items, evictions, dropped_acks; /* not yet added to the metrics */
     uint64_t discarded_items; /* the same, of expired items that had no `dead` to move to */
     uint64_t stored_numbers[CACHEQ_NUMBERS]; /* their values in "meta" (cacheq.c) */
@@ -152,7 +159,7 @@ struct cacheq_command {
 };
 extern const struct cacheq_command cache_commands[], queues_commands[], pops_commands[],
     leases_commands[], jobs_commands[], sweep_commands[], waiters_commands[], wake_commands[],
-    groups_commands[], batches_commands[];
+    groups_commands[], batches_commands[], runs_commands[];
 
 static inline struct buf *cacheq_empty_item(struct cacheq *cacheq)
 {

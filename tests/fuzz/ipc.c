@@ -155,6 +155,7 @@ static void give_commands(void (*add)(struct slice seed))
                               .no_dead = true,
                               .rate_limit = 10,
                               .rate_ms = 60000,
+                              .keep_runs_ms = 3600000,
                               .batch = slice_text("a batch"),
                               .then = slice_text("then"),
                               .seal_ms = 3600000,

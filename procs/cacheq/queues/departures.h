@@ -1,8 +1,8 @@
-/* departures.h - the one way to report that a job leaves its queue.
+/* departures.h - the one way to report that a job leaves its queue, or that an attempt has failed.
  *
- * A departure passes the job's order key on, and counts for its queue and its batch. Report it
- * once, before the job's record is removed or after the job was copied. It writes to no database
- * that has items. */
+ * A departure passes the job's order key on, counts for its queue and its batch, and becomes a past
+ * run. Report it once, before the job's record is removed or after the job was copied. It writes to
+ * no database that has items. */
 #ifndef INSI_PROCS_CACHEQ_DEPARTURES_H
 #define INSI_PROCS_CACHEQ_DEPARTURES_H
 
@@ -12,12 +12,17 @@
 int departures_report(struct cacheq *cacheq, const struct apply_context *context,
                       struct queue_view *queue, const struct queue_job *job,
                       enum departure departure);
-/* For an item that is not blocked, and whose run time is unknown. */
-int departures_report_item(struct cacheq *cacheq, const struct apply_context *context,
-                           struct queue_view *queue, const struct queue_item *item,
-                           enum departure departure);
+/* For an item that a pop without a lease has got, which completes it. */
+int departures_report_popped(struct cacheq *cacheq, const struct apply_context *context,
+                             struct queue_view *queue, const struct queue_item *item,
+                             struct slice consumer);
 /* For an item whose queue was purged or deleted, and has lost its keys and counts with that. */
 int departures_report_purged(struct cacheq *cacheq, const struct apply_context *context,
                              const struct queue_item *item);
+
+/* For a running lease that is nacked or has ended. If the job dies, its departure follows. */
+int departures_report_failure(struct cacheq *cacheq, const struct apply_context *context,
+                              struct queue_view *queue, const struct leased_item *leased,
+                              struct slice error_text);
 
 #endif

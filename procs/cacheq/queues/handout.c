@@ -116,8 +116,9 @@ int handout_complete(struct cacheq *cacheq, const struct apply_context *context,
     if (error != 0)
         return error;
     if (lease_ms == 0) {
-        CHECK(popped_end(&result->detail, place, &popped) == 0);
-        return departures_report_item(cacheq, context, queue, item, DEPARTURE_COMPLETED);
+        error = departures_report_popped(cacheq, context, queue, item, params->consumer);
+        CHECK(popped_end(&result->detail, place, &popped) == 0); /* last: it moves the data */
+        return error;
     }
     memcpy(leased.idempotency_hash, params->idempotency_hash, IDEMPOTENCY_HASH_BYTES);
     error = leased_put(cacheq, context, queue, &leased); /* first: popped_end moves the data */

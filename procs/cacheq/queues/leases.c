@@ -8,7 +8,6 @@
 #include "procs/cacheq/queues/handout.h"
 #include "procs/cacheq/queues/items.h"
 #include "procs/cacheq/queues/leased.h"
-#include "procs/cacheq/queues/queue_counters.h"
 #include "procs/cacheq/queues/queues.h"
 #include "procs/cacheq/queues/ready.h"
 #include "procs/cacheq/queues/repeats.h"
@@ -195,15 +194,18 @@ static int lease_nack(struct cacheq *cacheq, const struct apply_context *context
     if (error != 0 || (leased.is_delayed && !acts_late) || is_repeated)
         return error;
     error = leased_take(cacheq, context, queue, &leased);
-    leased.item.consumer = slice_of(NULL, 0);
-    if (!command->uncounted && !leased.is_delayed) {
+    if (error == 0 && !command->uncounted && !leased.is_delayed) {
         retrial_clear(&leased.item);
-        queue_counters_add_failure(context, queue);
+        error = departures_report_failure(cacheq, context, queue, &leased, command->error);
     }
+    const struct slice consumer = leased.item.consumer;
+    leased.item.consumer = slice_of(NULL, 0);
     if (error == 0 && !command->uncounted && (has_error || !leased.is_delayed))
         error = leases_note_error(cacheq, context, command, &leased.item);
     if (error != 0)
         return error;
+    if (!command->uncounted && !leased.is_delayed && ready_must_bury(queue, &leased.item))
+        leased.item.consumer = consumer; /* only for the run: the dead letter drops it */
     if (!command->uncounted)
         return leases_fail(cacheq, context, command, queue, &leased);
     if (!leased.item.is_refunded && leased.item.attempts > 0) /* 0: returned, and then extended */
@@ -247,7 +249,7 @@ static int lease_bury(struct cacheq *cacheq, const struct apply_context *context
     (void)acks;
     int error = leases_take_any(cacheq, context, queue, lease, &leased);
     if (error == 0 && leased.until_ms != 0 && !leased.is_delayed) /* its lease was running */
-        queue_counters_add_failure(context, queue);
+        error = departures_report_failure(cacheq, context, queue, &leased, command->error);
     if (error == 0)
         error = leases_note_error(cacheq, context, command, &leased.item);
     return error != 0 ? error : ready_bury(cacheq, context, &command->scope, queue, &leased.item);

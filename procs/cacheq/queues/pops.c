@@ -83,7 +83,7 @@ static int pops_pop(struct cacheq *cacheq, const struct apply_context *context,
     if (error == 0)
         error = items_take_first(cacheq, context, &queue, false, &result->detail, &item);
     if (error == 0)
-        error = departures_report_item(cacheq, context, &queue, &item, DEPARTURE_COMPLETED);
+        error = departures_report_popped(cacheq, context, &queue, &item, slice_of(NULL, 0));
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
     handout_count(context, &queue);

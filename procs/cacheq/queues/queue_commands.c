@@ -19,6 +19,7 @@
 #include "procs/cacheq/queues/queue_timers.h"
 #include "procs/cacheq/queues/queues.h"
 #include "procs/cacheq/queues/ready.h"
+#include "procs/cacheq/queues/runs.h"
 #include "procs/cacheq/state.h"
 #include "procs/worker/apply/part.h"
 
@@ -113,7 +114,8 @@ static bool queues_can_set(const struct apply_context *context, const struct com
            ((command->max_length | command->expire_ms) == 0 ||
             context->level >= QUEUE_BOUNDS_LEVEL) &&
            (!command->no_dead || context->level >= EXPIRY_LEVEL) &&
-           ((command->rate_limit | command->pause_ms) == 0 || context->level >= RATE_LIMIT_LEVEL);
+           ((command->rate_limit | command->pause_ms) == 0 || context->level >= RATE_LIMIT_LEVEL) &&
+           (command->keep_runs_ms == 0 || context->level >= RUNS_LEVEL);
 }
 
 /* A resume comes first, so that one command can replace a pause_for by a shorter one. */
@@ -160,6 +162,9 @@ static int queues_set(struct cacheq *cacheq, const struct apply_context *context
     cacheq->used_bytes += queues_cost(0, &queue);
     if ((command->expire_ms != 0 || command->no_dead) && queue_job_count(&queue) > 0)
         queue_wake_by(&queue, context->stamp_ms);
+    if (error == 0 && command->keep_runs_ms != 0)
+        error = runs_keep(cacheq, context, &queue,
+                          command->keep_runs_ms == QUEUE_RUNS_NONE ? 0 : command->keep_runs_ms);
     if (error == 0)
         error = queues_set_pause(cacheq, context, command, &queue);
     return error != 0 ? error : ready_save(cacheq, context, command, &queue);

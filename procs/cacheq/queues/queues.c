@@ -6,6 +6,7 @@
 #include "base/error.h"
 #include "base/version.h"
 #include "procs/cacheq/queues/queue_timers.h"
+#include "procs/cacheq/queues/runs.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
@@ -142,6 +143,8 @@ int queues_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key)
         error = queue_view_of(&stored, &queue);
     if (error == 0)
         error = queues_abandon(cacheq, txn, queue.id, queue.wake_ms, queue.line);
+    if (error == 0)
+        error = runs_abandon(cacheq, txn, &queue);
     if (error == 0)
         error = cacheq_give_back(cacheq, queues_cost(where.mv_size - SCOPE_BYTES, &queue));
     return error != 0 ? error : map_delete(txn, cacheq->queues, &where);

@@ -13,7 +13,6 @@
 #include "procs/cacheq/queues/leased.h"
 #include "procs/cacheq/queues/order.h"
 #include "procs/cacheq/queues/origins.h"
-#include "procs/cacheq/queues/queue_counters.h"
 #include "procs/cacheq/queues/queue_timers.h"
 #include "procs/cacheq/queues/queues.h"
 #include "procs/cacheq/queues/retrial.h"
@@ -101,8 +100,9 @@ static int ready_add_dead(struct cacheq *cacheq, const struct apply_context *con
 int ready_bury(struct cacheq *cacheq, const struct apply_context *context,
                const struct scope *scope, struct queue_view *queue, const struct queue_item *item)
 {
-    int error = departures_report_item(cacheq, context, queue, item, DEPARTURE_DEAD);
+    const struct queue_job job = {.item = *item, .state = QUEUE_READY};
 
+    int error = departures_report(cacheq, context, queue, &job, DEPARTURE_DEAD);
     return error != 0 ? error : ready_add_dead(cacheq, context, scope, queue, item, NULL);
 }
 
@@ -123,15 +123,18 @@ int ready_take_back(struct cacheq *cacheq, const struct apply_context *context,
 
 /* ---- the budget of a log entry ---- */
 
-struct ready_mark { /* the counts before a handover or an expiry */
-    size_t kept_bytes, deferred_bytes;
+struct ready_mark {    /* the counts before a handover or an expiry */
+    size_t kept_bytes; /* without those that are exempt already */
+    size_t deferred_bytes;
     uint64_t item_bytes;
 };
 
 static struct ready_mark ready_mark(const struct apply_context *context, uint64_t item_bytes)
 {
-    return (struct ready_mark){context->effects->kept_bytes, context->effects->deferred_details.len,
-                               item_bytes};
+    const struct apply_effects *effects = context->effects;
+
+    return (struct ready_mark){effects->kept_bytes - effects->exempt_kept_bytes,
+                               effects->deferred_details.len, item_bytes};
 }
 
 static bool ready_has_budget(const struct cacheq *cacheq)
@@ -406,9 +409,12 @@ static int ready_end_lease(struct cacheq *cacheq, const struct apply_context *co
         items_end_delay(context, queue, &leased.item);
     if (leased.is_delayed)
         return ready_offer(cacheq, context, queue, &leased.item);
-    queue_counters_add_failure(context, queue);
     leased.item.error = slice_of(NULL, 0);
     leased.item.has_lease_ended = context->level >= JOB_ID_LEVEL;
+    error =
+        departures_report_failure(cacheq, context, queue, &leased, queue_item_error(&leased.item));
+    if (error != 0)
+        return error;
     const uint64_t backoff_ms = retrial_end_lease(context, queue, &leased);
     if (backoff_ms == 0 || ready_must_bury(queue, &leased.item))
         return ready_take_back(cacheq, context, scope, queue, &leased.item);

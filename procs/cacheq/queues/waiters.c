@@ -97,7 +97,7 @@ static int waiters_give(struct cacheq *cacheq, const struct apply_context *conte
     if (!takes) {
         CHECK(waiters_finish(context, waiter, 0, item->data));
         handout_count(context, queue);
-        return departures_report_item(cacheq, context, queue, item, DEPARTURE_COMPLETED);
+        return departures_report_popped(cacheq, context, queue, item, slice_of(NULL, 0));
     }
     worker_result_clear(&cacheq->deferred);
     int error = handout_give(cacheq, context, queue, item, &params, &cacheq->deferred);

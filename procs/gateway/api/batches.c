@@ -260,11 +260,7 @@ static struct slice batches_kept_value(const struct batch_failure *failure)
 
 static void batches_put_failure(struct buf *out, const struct batch_failure *failure)
 {
-    static const char *const departures[] = {
-        [DEPARTURE_DEAD] = "dead",       [DEPARTURE_EXPIRED] = "expired",
-        [DEPARTURE_REMOVED] = "removed", [DEPARTURE_MOVED] = "moved",
-        [DEPARTURE_PURGED] = "purged",   [DEPARTURE_CANCELLED] = "cancelled"};
-    const struct slice error[] = {slice_text(departures[failure->departure]), slice_text(": "),
+    const struct slice error[] = {slice_text(departure_name(failure->departure)), slice_text(": "),
                                   failure->error};
     json_open_object(out, NULL);
     json_put_job(out, &failure->job);

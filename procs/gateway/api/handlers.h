@@ -79,6 +79,9 @@ void call_leases_settle(struct request *request); /* ack, extend */
 void call_leases_nack(struct request *request);
 void call_leases_settled(struct request *request, const struct inflight_outcome *outcome);
 
+/* runs.c */
+int call_runs_list(struct request *request, struct map *map, MDB_txn *txn);
+
 /* jobs.c */
 int call_jobs_list(struct request *request, struct map *map, MDB_txn *txn);
 void call_jobs_move(struct request *request);

@@ -134,12 +134,6 @@ static bool jobs_put_value(struct jobs_list *list, const struct queue_item *item
     return request_put_read(list->request, out, "value", item->data, queues_item_version(item));
 }
 
-/* This node's cluster time may be a little behind a stamp, or already past a deadline. */
-static void jobs_put_span(struct buf *out, const char *name, uint64_t from_ms, uint64_t to_ms)
-{
-    json_put_seconds(out, name, to_ms > from_ms ? to_ms - from_ms : 0);
-}
-
 static bool jobs_list_one(const struct queue_job *job, void *arg)
 {
     struct jobs_list *list = arg;
@@ -172,14 +166,14 @@ static bool jobs_list_one(const struct queue_job *job, void *arg)
         json_put_string(out, "order_key", item->order_key);
     batches_put_name(list->request, out, batch);
     if (item->pushed_ms != 0)
-        jobs_put_span(out, "age", item->pushed_ms, list->now_ms);
+        json_put_span(out, "age", item->pushed_ms, list->now_ms);
     if (job->state == QUEUE_BLOCKED ? job->until_ms > list->now_ms : job->state != QUEUE_READY)
-        jobs_put_span(out, "due", list->now_ms, job->until_ms);
+        json_put_span(out, "due", list->now_ms, job->until_ms);
     if (item->expiry_from_ms > list->now_ms &&
         board_level(list->request->shared->board) >= EXPIRY_DELAY_LEVEL)
-        jobs_put_span(out, "expiry_delay", list->now_ms, item->expiry_from_ms);
+        json_put_span(out, "expiry_delay", list->now_ms, item->expiry_from_ms);
     if (job->since_ms != 0)
-        jobs_put_span(out, "held", job->since_ms, list->now_ms);
+        json_put_span(out, "held", job->since_ms, list->now_ms);
     if (item->consumer.len > 0 && (job->state == QUEUE_LEASED || item->hand == 0)) /* or is dead */
         json_put_string(out, "consumer", item->consumer);
     if (item->suspect_ms != 0)

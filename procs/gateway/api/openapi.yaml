@@ -1321,6 +1321,8 @@ paths:
                                      description: How many jobs pops get in any `rate_per`.}
                         rate_per: {<<: *Seconds, minimum: 0.001, maximum: 2678400, x-since: 1.0.0,
                                    description: The window of `rate_limit`. A limit needs it.}
+                        keep_runs: {<<: *Seconds, maximum: 2678400, x-since: 1.1.0,
+                                    description: How long past runs stay. 0 deletes them.}
                   properties:
                     paused: &paused {type: boolean, description: Pops find a paused queue empty.,
                                      x-since: 0.4.0}
@@ -1672,6 +1674,56 @@ paths:
                         suspect: *suspect
                         error: {type: string, description: Why the last attempt failed.}
                         from: {<<: *Key, description: The queue that a dead letter came from.}
+        '404': *NoQueue
+  /queue/runs:
+    get:
+      <<: *read
+      operationId: listRuns
+      x-since: 1.1.0
+      tags: [queues]
+      summary: Show the past runs of a queue with `keep_runs`, the newest first
+      parameters:
+        - *KeyInQuery
+        - {name: job, in: query, description: Only the runs of this job., schema: *Job}
+        - {name: after, in: query, description: The last `next`., schema: {type: string}}
+        - *PageLimit
+        - *Consistency
+        - *Prefer
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: RunPage
+                allOf: [*Page]
+                properties:
+                  data:
+                    type: array
+                    items:
+                      title: Run
+                      type: object
+                      required: [job, outcome, attempt, ended_ago, bytes]
+                      properties:
+                        job: *Job
+                        outcome:
+                          type: string
+                          enum: [failed, completed, dead, expired, removed, moved, cancelled]
+                        attempt: {<<: *Count, description: 0 if no pop has got the job.}
+                        consumer: {type: string, description: Who had the attempt.}
+                        error: {type: string, description: Why the attempt has failed.}
+                        ended_ago: {<<: *Seconds, description: Since the run has ended.}
+                        held: {<<: *Seconds, description: From its pop to its end.}
+                        age: {<<: *Seconds, description: Since the push.}
+                        value: *Value
+                        preview: {<<: *Value, description: In place of `value` and `headers`.}
+                        encoding: *Encoding
+                        bytes: {<<: *Count, description: The size of the whole value.}
+                        headers: *JobHeaders
+                        priority: *Priority
+                        order_key: *OrderKey
+                  oldest: {<<: *Seconds, description: The `ended_ago` of the queue's oldest run.}
         '404': *NoQueue
   /queue/length:
     get:

@@ -217,6 +217,13 @@ bool page_begin(struct page *page, struct request *request)
     return true;
 }
 
+void page_end_items(struct page *page)
+{
+    json_close_array(page->out);
+    if (page->has_more)
+        json_put_string(page->out, "next", slice_of(page->place.last, page->place.last_len));
+}
+
 int page_end(struct page *page, struct request *request, int error)
 {
     error = error != 0 ? error : page->error;
@@ -227,9 +234,7 @@ int page_end(struct page *page, struct request *request, int error)
         request_again(request);
         return 0;
     }
-    json_close_array(page->out);
-    if (page->has_more)
-        json_put_string(page->out, "next", slice_of(page->place.last, page->place.last_len));
+    page_end_items(page);
     json_end(page->out);
     response_ok(request);
     return 0;

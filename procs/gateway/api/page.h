@@ -77,4 +77,7 @@ bool page_admit(struct page *page, size_t bytes);
 
 void page_note_last(struct page *page, struct slice key); /* the text of "next" */
 
+/* In place of page_end, for an answer with further members: the caller adds them, and ends it. */
+void page_end_items(struct page *page);
+
 #endif

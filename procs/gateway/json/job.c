@@ -28,3 +28,8 @@ void json_put_headers(struct buf *out, struct slice headers)
     if (headers.len > 0)
         json_put_raw(out, "headers", headers);
 }
+
+void json_put_span(struct buf *out, const char *name, uint64_t from_ms, uint64_t to_ms)
+{
+    json_put_seconds(out, name, to_ms > from_ms ? to_ms - from_ms : 0);
+}

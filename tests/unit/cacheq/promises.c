@@ -12,11 +12,10 @@
             cr_assert_fail("seed %u, index %u: %s", model.seed, (unsigned)last_index, #condition); \
     } while (0)
 
-enum { PLACES = 2 * PROMISES_NAMES }; /* those of `scope`, and then those of `other_scope` */
-
 const char *const promises_queues[] = {"a", "b", "c, whose name is too long for its dead letters"};
 const char *const promises_batches[] = {"a", "second", "third"};
 struct promises_tally promises_met;
+void (*promises_observer)(const struct command *calls, unsigned count, int error);
 
 struct model_queue {
     uint64_t limit, per_ms, pause_end_ms;
@@ -43,8 +42,8 @@ struct model_job {
 
 static struct {
     unsigned seed, job_count;
-    struct model_queue queues[PLACES];
-    struct model_batch batches[PLACES];
+    struct model_queue queues[PROMISES_PLACES];
+    struct model_batch batches[PROMISES_PLACES];
     struct model_batch orphans; /* has the open parts of cancelled batches that were deleted */
     struct model_job jobs[PROMISES_JOBS];
     struct model_pop {
@@ -65,7 +64,7 @@ void promises_begin(unsigned seed)
     model.orphans.is_cancelled = true;
 }
 
-static unsigned place_of(const char *const *names, const struct scope *tenant, struct slice name)
+unsigned promises_place(const char *const *names, const struct scope *tenant, struct slice name)
 {
     unsigned place = 0;
     while (!slice_equal(name, slice_text(names[place])))
@@ -73,24 +72,24 @@ static unsigned place_of(const char *const *names, const struct scope *tenant, s
     return memcmp(tenant, &scope, sizeof(scope)) == 0 ? place : PROMISES_NAMES + place;
 }
 
-static const struct scope *tenant_at(size_t place)
+const struct scope *promises_tenant(size_t place)
 {
     return place < PROMISES_NAMES ? &scope : &other_scope;
 }
 
-static struct slice name_at(const char *const *names, size_t place)
+struct slice promises_name(const char *const *names, size_t place)
 {
     return slice_text(names[place % PROMISES_NAMES]);
 }
 
 static unsigned queue_of(const struct command *command)
 {
-    return place_of(promises_queues, &command->scope, command->key);
+    return promises_place(promises_queues, &command->scope, command->key);
 }
 
 static struct model_batch *batch_of(const struct command *command)
 {
-    return &model.batches[place_of(promises_batches, &command->scope, command->batch)];
+    return &model.batches[promises_place(promises_batches, &command->scope, command->batch)];
 }
 
 /* A value begins with the number of its job. */
@@ -101,11 +100,16 @@ struct slice promises_new_value(size_t padding)
     return slice_of(value, (size_t)len);
 }
 
-static struct model_job *job_of(struct slice value)
+size_t promises_job_number(struct slice value)
 {
     char digits[5] = "";
     EXPECT(value.len >= 4);
-    return &model.jobs[strtoul(memcpy(digits, value.data, 4), NULL, 10)];
+    return strtoul(memcpy(digits, value.data, 4), NULL, 10);
+}
+
+static struct model_job *job_of(struct slice value)
+{
+    return &model.jobs[promises_job_number(value)];
 }
 
 /* ---- rate limits ---- */
@@ -176,9 +180,10 @@ static void note_item(unsigned queue, const struct popped *item, bool shows_batc
     struct model_job *job = job_of(item->value);
     const bool is_part = job->is_open && job->queue == queue;
     note_delivery(&model.queues[queue]);
-    const struct slice batch = is_part && job->batch->exists
-                                   ? name_at(promises_batches, (size_t)(job->batch - model.batches))
-                                   : slice_text("");
+    const struct slice batch =
+        is_part && job->batch->exists
+            ? promises_name(promises_batches, (size_t)(job->batch - model.batches))
+            : slice_text("");
     EXPECT(!shows_batch || slice_equal(item->batch, batch));
     if (item->lease_ms == 0 && is_part)
         close_part(job, 0);
@@ -342,11 +347,11 @@ static void judge_refusal(const struct command *call, int error)
 static void find_departures(const struct command *call, MDB_txn *txn)
 {
     for (struct model_job *job = model.jobs; job < model.jobs + model.job_count; job++) {
-        const struct slice key = name_at(promises_queues, job->queue);
+        const struct slice key = promises_name(promises_queues, job->queue);
         struct queue_view queue;
         if (!job->is_open)
             continue;
-        EXPECT(queue_get(txn, cacheq.queues, tenant_at(job->queue), key, &queue) == 0);
+        EXPECT(queue_get(txn, cacheq.queues, promises_tenant(job->queue), key, &queue) == 0);
         if (queue_find_job(applier.map, txn, &queue, &job->id, &(struct queue_job){0}) == 0)
             continue;
         const bool is_moved = call->operation == COMMAND_QUEUE_MOVE && queue_of(call) == job->queue;
@@ -409,7 +414,7 @@ static void judge_parts(const struct model_batch *batch, const struct batch_view
         while (job > model.jobs && !job_id_equal(&job->id, &part.job))
             job--;
         EXPECT(job->batch == batch &&
-               slice_equal(part.queue, name_at(promises_queues, job->queue)));
+               slice_equal(part.queue, promises_name(promises_queues, job->queue)));
         open += job->is_open;
     }
     EXPECT(count == shown->open && open == batch->open);
@@ -433,7 +438,7 @@ static bool note_final_job(const struct queue_job *job, void *arg)
 {
     struct final_jobs *found = arg;
     struct model_batch *batch =
-        &model.batches[place_of(promises_batches, found->tenant, job->item.data)];
+        &model.batches[promises_place(promises_batches, found->tenant, job->item.data)];
     EXPECT(batch->exists && !batch->has_ended && !is_filling(batch) && batch->open == 0);
     batch->has_ended = true;
     found->count++;
@@ -443,7 +448,7 @@ static bool note_final_job(const struct queue_job *job, void *arg)
 /* Judges the batches of the tenant whose places begin here. */
 static void judge_batches(unsigned first)
 {
-    const struct scope *tenant = tenant_at(first);
+    const struct scope *tenant = promises_tenant(first);
     const struct model_batch *batches = &model.batches[first];
     const struct model_batch before[] = {batches[0], batches[1], batches[2]};
     const struct slice all = slice_text("");
@@ -456,7 +461,8 @@ static void judge_batches(unsigned first)
         EXPECT(queue_scan_by_arrival(applier.map, txn, &then, 0, note_final_job, &final_jobs) == 0);
     for (unsigned i = 0; i < PROMISES_NAMES; i++) {
         const struct model_batch *batch = &batches[i];
-        const int error = batch_get(applier.map, txn, tenant, name_at(promises_batches, i), &shown);
+        const int error =
+            batch_get(applier.map, txn, tenant, promises_name(promises_batches, i), &shown);
         EXPECT(error == (batch->exists ? 0 : E_NOT_FOUND));
         if (!batch->exists)
             continue;
@@ -512,9 +518,11 @@ void promises_apply(const struct command *calls, unsigned count)
     note_deferred(calls);
     if (error != 0 && count == 1)
         judge_refusal(calls, error);
+    if (promises_observer != NULL)
+        promises_observer(calls, count, error);
     find_departures(calls, begin_reading(NULL, NULL));
     end_reading();
-    for (unsigned first = 0; first < PLACES; first += PROMISES_NAMES)
+    for (unsigned first = 0; first < PROMISES_PLACES; first += PROMISES_NAMES)
         judge_batches(first);
 }
 
@@ -537,13 +545,15 @@ void promises_settle(void)
             &(struct command){.operation = wakes ? COMMAND_QUEUE_WAKE : COMMAND_QUEUE_SWEEP}, 1);
     }
     EXPECT(model.orphans.open == 0);
-    for (const struct model_batch *batch = model.batches; batch < model.batches + PLACES; batch++)
+    for (const struct model_batch *batch = model.batches; batch < model.batches + PROMISES_PLACES;
+         batch++)
         EXPECT(!batch->exists || batch->has_ended || is_filling(batch) ||
                (batch->open > 0 && !batch->is_cancelled));
     MDB_txn *txn = begin_reading(NULL, NULL);
-    for (unsigned i = 0; i < PLACES; i++) {
+    for (unsigned i = 0; i < PROMISES_PLACES; i++) {
         struct queue_view queue;
-        if (queue_get(txn, cacheq.queues, tenant_at(i), name_at(promises_queues, i), &queue) == 0 &&
+        if (queue_get(txn, cacheq.queues, promises_tenant(i), promises_name(promises_queues, i),
+                      &queue) == 0 &&
             queue.waiters > 0 && queue_can_pop(&queue) && queue_can_lease(&queue) &&
             !queue_has_only_suspects(&queue))
             EXPECT(may_hold_back(&model.queues[i]));

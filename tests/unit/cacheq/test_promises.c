@@ -1,8 +1,9 @@
-/* Rate limits and batches on random workloads, beside all other features of queues. promises.h is
- * the judge. */
+/* Rate limits, batches and past runs on random workloads, beside all other features of queues.
+ * promises.h and stories.h are the judges. */
 #include "base/rng.h"
 #include "base/version.h"
-#include "promises.h"
+#include "procs/cacheq/queues/runs.h"
+#include "stories.h"
 #include "tests/unit/lib/rounds.h"
 
 #define STEPS 1500
@@ -12,6 +13,8 @@
 TestSuite(promises, .init = caching_init, .fini = caching_fini, .timeout = 600);
 
 enum trouble { FULL_CACHE = 1, FULL_QUOTA = 2, RESTARTS = 4, DELETED_TENANT = 8 };
+/* Both add the same entries to a workload, but only KEEPS_RUNS has keep_runs in them. */
+enum runs_mode { KEEPS_RUNS = 16, KEEPS_NO_RUNS = 32 };
 
 static struct rng rng;
 static uint64_t limit_bytes;
@@ -197,6 +200,71 @@ static unsigned make_entry(struct command calls[MOST_CALLS])
     return 1;
 }
 
+/* ---- past runs ---- */
+
+static uint64_t responses; /* a hash of all that clients have seen, and of what limits count */
+static uint64_t most_runs_bytes;
+
+static void note_response(int error, struct slice detail)
+{
+    responses = hash_crc64(hash_crc64(responses, &error, sizeof(error)), detail.data, detail.len);
+}
+
+/* A promises_observer. */
+static void note_responses(const struct command *calls, unsigned count, int error)
+{
+    (void)calls;
+    note_response(error, buf_slice(count > 1 ? &applier.part.detail : &applier.result.detail));
+    for (unsigned i = 0; i < applier.effects.deferred_count; i++) {
+        struct session_result result;
+        uint64_t session, sequence;
+        applier_deferred(&applier, i, &session, &sequence, &result);
+        note_response(result.error, result.detail);
+    }
+    const uint64_t counted[] = {applier.effects.kept_bytes - applier.effects.exempt_kept_bytes,
+                                cacheq.used_bytes, quota_used()};
+    note_response(0, slice_of(counted, sizeof(counted)));
+    cr_assert_leq(cacheq.runs_bytes, limit_bytes / 8);
+    most_runs_bytes = cacheq.runs_bytes > most_runs_bytes ? cacheq.runs_bytes : most_runs_bytes;
+}
+
+static void keep_runs(unsigned place, unsigned mode, uint64_t keep_ms)
+{
+    struct command command = command_for(COMMAND_QUEUE_NEW_OPTIONS, "");
+    command.scope = *promises_tenant(place);
+    command.key = promises_name(promises_queues, place);
+    command.limit_bytes = limit_bytes;
+    command.must_exist = true;
+    command.keep_runs_ms = mode & KEEPS_RUNS ? keep_ms : 0;
+    promises_apply(&command, 1);
+}
+
+/* Gives each new queue its keep_runs, and sometimes changes that of another one. */
+static void tend_runs(unsigned mode, bool was_there[PROMISES_PLACES])
+{
+    for (unsigned place = 0; place < PROMISES_PLACES; place++) {
+        struct queue_view queue;
+        const bool is_there =
+            queue_get(begin_reading(NULL, NULL), cacheq.queues, promises_tenant(place),
+                      promises_name(promises_queues, place), &queue) == 0;
+        end_reading();
+        const bool restarts = is_there && queue.waiters == 0 && chance(2000);
+        if (restarts)
+            keep_runs(place, mode, QUEUE_RUNS_NONE);
+        if (is_there && (!was_there[place] || restarts || chance(300)))
+            keep_runs(place, mode, rng_between(&rng, 1, 20000));
+        was_there[place] = is_there;
+    }
+}
+
+/* It takes as many entries without runs, so that all indexes stay the same. */
+static void sweep_runs(void)
+{
+    for (unsigned step = 0; step < 3; step++)
+        cr_assert_eq(apply(&(struct command){.operation = COMMAND_RUNS_SWEEP}), 0);
+    cr_assert_gt(runs_next_sweep_ms(&cacheq), now_ms);
+}
+
 /* ---- workloads ---- */
 
 /* The first step removes only cache entries, so batches end in a scope that was deleted. */
@@ -234,6 +302,8 @@ static void delete_all(const struct scope *whose)
 /* Returns a hash of all results. */
 static uint64_t run(unsigned seed, unsigned troubles)
 {
+    const bool has_runs = troubles & (KEEPS_RUNS | KEEPS_NO_RUNS);
+    bool was_there[PROMISES_PLACES] = {false};
     caching_fini();
     caching_init();
     raise_to(INSI_LEVEL);
@@ -247,8 +317,16 @@ static uint64_t run(unsigned seed, unsigned troubles)
         tenant = chance(4) ? &other_scope : &scope;
         const unsigned count = make_entry(calls);
         promises_apply(calls, count);
+        if (has_runs)
+            tend_runs(troubles, was_there);
         if (chance(5))
             promises_settle();
+        if (has_runs) /* a dead letter may have created its queue */
+            tend_runs(troubles, was_there);
+        if (has_runs && step % 50 == 0)
+            sweep_runs();
+        if (promises_observer == stories_judge && step % 50 == 0)
+            stories_judge_kept();
         if (troubles & RESTARTS && step % 97 == 0) {
             caching_commit();
             step % 2 == 0 ? caching_restart() : caching_move();
@@ -264,6 +342,10 @@ static uint64_t run(unsigned seed, unsigned troubles)
     cr_assert_eq(count(cacheq.batch_names), 0);
     cr_assert_eq(count(cacheq.wakes) + count(map_database(applier.map, MAP_OWNERS)), 0);
     cr_assert_eq(cacheq.used_bytes + quota_used(), 0, "seed %u", seed);
+    if (has_runs)
+        sweep_runs();
+    cr_assert_eq(count(cacheq.runs) + count(cacheq.run_jobs) + count(cacheq.ledgers), 0);
+    cr_assert_eq(cacheq.runs_bytes, 0);
     return applier.state_hash;
 }
 
@@ -285,4 +367,48 @@ Test(promises, a_replica_that_restarts_agrees)
 {
     for (unsigned seed = 1; seed <= rounds(4, 40); seed++)
         cr_assert_eq(run(seed, FULL_QUOTA), run(seed, FULL_QUOTA | RESTARTS), "seed %u", seed);
+}
+
+Test(promises, past_runs_explain_what_has_happened_to_each_job)
+{
+    promises_observer = stories_judge;
+    for (unsigned seed = 1; seed <= rounds(12, 1000); seed++) {
+        stories_begin(seed);
+        (void)run(seed, KEEPS_RUNS | (seed % 2 == 0 ? FULL_QUOTA : 0) |
+                            (seed % 3 == 0 ? RESTARTS : 0) | (seed % 4 == 0 ? DELETED_TENANT : 0));
+    }
+    for (enum departure departure = 0; departure <= DEPARTURE_CANCELLED; departure++)
+        cr_assert(departure == DEPARTURE_PURGED || stories_met.departures[departure] > 5,
+                  "departure %d", departure);
+    cr_assert(stories_met.nacks > 20 && stories_met.ended_leases > 20 &&
+                  stories_met.late_acks > 5 && stories_met.swept > 100,
+              "%u %u %u %u", stories_met.nacks, stories_met.ended_leases, stories_met.late_acks,
+              stories_met.swept);
+}
+
+static uint64_t responses_of(unsigned seed, unsigned troubles)
+{
+    responses = 0;
+    (void)run(seed, troubles);
+    return responses;
+}
+
+Test(promises, keep_runs_changes_no_response_even_with_a_full_cache_or_quota)
+{
+    promises_observer = note_responses;
+    for (unsigned seed = 1; seed <= rounds(8, 500); seed++) {
+        const unsigned troubles = seed % 4;
+        most_runs_bytes = 0;
+        cr_assert_eq(responses_of(seed, troubles | KEEPS_RUNS),
+                     responses_of(seed, troubles | KEEPS_NO_RUNS), "seed %u", seed);
+        cr_assert_gt(most_runs_bytes, FULL_BYTES / 10, "seed %u", seed);
+    }
+    cr_assert_gt(promises_met.full, 20);
+}
+
+Test(promises, a_replica_that_restarts_evicts_the_same_runs)
+{
+    for (unsigned seed = 1; seed <= rounds(2, 40); seed++)
+        cr_assert_eq(run(seed, FULL_CACHE | KEEPS_RUNS),
+                     run(seed, FULL_CACHE | KEEPS_RUNS | RESTARTS), "seed %u", seed);
 }

@@ -111,6 +111,7 @@ static const struct {
     {COMMAND_QUEUE_MOVE, 3, "967d" SCOPE "c4016bc402746fc4051110120715c402702f"},
     {COMMAND_QUEUE_REMOVE, 3, "947e" SCOPE "c4016bc4051110120715"},
     {COMMAND_QUEUE_COMPLETE, 9, "94cca7" SCOPE "c4016bc4051110120715"},
+    {COMMAND_RUNS_SWEEP, 11, "92cca8" SCOPE},
     {COMMAND_BATCH_NEW, 10, "97ccb4" SCOPE "c40162c4047468656e1e049401c402702f02c3"},
     {COMMAND_BATCH_SEAL, 10, "94ccb5" SCOPE "c40162c402702f"},
     {COMMAND_BATCH_CANCEL, 10, "94ccb6" SCOPE "c40162c402702f"},
@@ -300,6 +301,16 @@ Test(command_bytes, a_rate_limit_and_a_pause_follow_no_dead)
     struct buf bytes;
     encode(&bytes, &command);
     expect_hex(buf_slice(&bytes), "97cca5" SCOPE "c4016b000000960a1b0b1c0c1d", "rate");
+    buf_fini(&bytes);
+}
+
+Test(command_bytes, keep_runs_follows_the_pause)
+{
+    struct command command = {COMMAND_QUEUE_NEW_OPTIONS, .key = slice_text("k"),
+                              .keep_runs_ms = 31};
+    struct buf bytes;
+    encode(&bytes, &command);
+    expect_hex(buf_slice(&bytes), "97cca5" SCOPE "c4016b000000920d1f", "keep_runs");
     buf_fini(&bytes);
 }
 
