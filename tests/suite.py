@@ -33,7 +33,7 @@ from xml.etree import ElementTree
 from system.harness import processes, seeds
 from system.harness.timing import TOO_SLOW
 
-TESTS = Path(os.path.relpath(os.environ.get("INSI_TEST_ROOT") or Path(__file__).parent))
+TESTS = Path(os.path.relpath(os.environ.get("INSI_TEST_FOLDER") or Path(__file__).parent))
 PYTEST = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
 VARIABLES = re.compile(r"INSI_(BUILD|RELEASES|TEST_\w+)")
 SHOWN_LINES = 120  # of one failure; the log has the rest

@@ -52,7 +52,7 @@ released-programs: programs-clients $(RELEASED)/Makefile
 	$(call go_build,$(RELEASED)/examples/shop/go,shop-go) -mod=mod
 
 released-conformance: all released-programs
-	$(Q)$(CHOSEN_PROGRAMS) INSI_TEST_CLIENTS=$(RELEASED)/bin INSI_TEST_ROOT=$(RELEASED)/tests \
+	$(Q)$(CHOSEN_PROGRAMS) INSI_TEST_CLIENTS=$(RELEASED)/bin INSI_TEST_FOLDER=$(RELEASED)/tests \
 	    $(SUITE) pytest $@ $(call PARALLEL,8) $(RELEASED)/tests/clients/conformance \
 	    $$(sed -n 's|^test|--deselect=clients/conformance/&|p' tests/compatibility/excluded.txt) \
 	    $(PYTEST_ARGS)
