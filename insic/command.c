@@ -410,6 +410,15 @@ const struct insic_command command_table[] = {
      "insic prints a line for each call. If a call is refused, nothing happens, and the error\n"
      "names that call, counted from 0.",
      .run = command_transaction},
+    {"test", "[-- command]...", COMMAND_NEEDS_NO_CLUSTER,
+     "run your tests against a new, empty node\n"
+     "insic starts the node, runs the command, and removes the node. The exit status is that of\n"
+     "the command. It gets $INSI_ENDPOINT, a tenant's $INSI_API_KEY, and the root token in\n"
+     "$INSI_TEST_ROOT. An insi:// or insis:// URL in any variable is redirected to this node;\n"
+     "addresses in files and flags are not.\n"
+     "Without a command, insic prints these variables as one line of JSON, and serves until its\n"
+     "stdin closes or a signal comes.",
+     .run = command_test},
     {"ping", "", TOKEN, "show the status of a node and the owner of the token",
      .run = command_ping},
     {"ready", "[--wait 5m]", COMMAND_NEEDS_NONE,

@@ -8,10 +8,11 @@
 #include "insic/text/arguments.h"
 
 enum command_needs {
-    COMMAND_NEEDS_TOKEN, /* any token */
-    COMMAND_NEEDS_ROOT,  /* the root token, only from --root */
-    COMMAND_NEEDS_ADMIN, /* the root token, from anywhere */
-    COMMAND_NEEDS_NONE   /* none, or its argument is the token */
+    COMMAND_NEEDS_TOKEN,     /* any token */
+    COMMAND_NEEDS_ROOT,      /* the root token, only from --root */
+    COMMAND_NEEDS_ADMIN,     /* the root token, from anywhere */
+    COMMAND_NEEDS_NONE,      /* none, or its argument is the token */
+    COMMAND_NEEDS_NO_CLUSTER /* the client is not opened, and has only its options */
 };
 
 enum command_kind { /* the type of an argument in a body */
@@ -193,6 +194,7 @@ int command_publish(struct client *client, struct arguments *arguments);
 int command_subscribe(struct client *client, struct arguments *arguments);
 int command_watch(struct client *client, struct arguments *arguments);
 int command_transaction(struct client *client, struct arguments *arguments);
+int command_test(struct client *client, struct arguments *arguments);
 int command_ping(struct client *client, struct arguments *arguments);
 int command_ready(struct client *client, struct arguments *arguments);
 int command_api_add(struct client *client, struct arguments *arguments);

@@ -48,7 +48,8 @@ static const char command_overview[] = COMMAND_TITLE
     "  alias add|list|delete                                        aliases of your API key\n"
     "  token|limits                        print a short-lived token, or your limits\n"
     "\n"
-    "Operations:\n"
+    "Testing and operations:\n"
+    "  test                                run your tests against a new, empty node\n"
     "  ping|ready|cluster|metrics          show the state of a node, or of the cluster\n"
     "  join|remove|reconcile|transfer      change the members of the cluster, or its leader\n"
     "  backup|archive                      save the cluster's state, or also all later writes\n"
@@ -276,6 +277,8 @@ static int command_run_checked(const struct options *options, const struct insic
     struct client client;
     if (command->alone && arguments_flag(arguments, command->alone))
         return command->run(NULL, arguments);
+    if (command->needs == COMMAND_NEEDS_NO_CLUSTER)
+        return command->run(&(struct client){.options = options}, arguments);
     if (command_lacks_root(command, options)) {
         print_error("Error", "%s requires --root flag", command->name);
         return E_DENIED;

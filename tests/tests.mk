@@ -523,6 +523,11 @@ bench-jobs: deps-bench
 bench-work: all $(BUILD)/nginx
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/work.py $(BENCH_ARGS)
 
+## make bench-test    the time of insic test, and of empty data for the next test (BENCH_ARGS=--help)
+.PHONY: bench-test
+bench-test: all
+	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/node_for_tests.py $(BENCH_ARGS)
+
 ## make bench-archive  writes with and without an archiver, and the time of a restore (BENCH_ARGS=--help)
 .PHONY: bench-archive
 bench-archive: deps-bench

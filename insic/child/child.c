@@ -46,6 +46,8 @@ static struct {
     /* Children that the guard had from the program before exec, such as tee in "> >(tee log)". */
     struct child_list inherited;
     struct child_list keepers; /* used by the guard of a pool */
+    void (*finish)(void *arg); /* of child_at_exit; NULL: none */
+    void *finish_arg;
 
     bool is_in_pool; /* as a keeper */
     _Atomic bool is_stopping;
@@ -446,6 +448,18 @@ static void child_kill_orphans(void)
         (void)child_reap(0, NULL);
 }
 
+void child_at_exit(void (*finish)(void *arg), void *arg)
+{
+    child_self.finish = finish;
+    child_self.finish_arg = arg;
+}
+
+static void child_finish(void)
+{
+    if (child_self.finish)
+        child_self.finish(child_self.finish_arg);
+}
+
 _Noreturn static void child_guard(pid_t keeper)
 {
     sigset_t received, pending;
@@ -468,9 +482,11 @@ _Noreturn static void child_guard(pid_t keeper)
     if (WIFSIGNALED(status) && !is_ours) {
         child_kill_orphans();
         print_error("Error", "insic was killed, so the command was ended");
+        child_finish();
         exit(1);
     }
     child_end_rest(&(struct child){0}, SIGTERM, false);
+    child_finish();
     if (is_ours)
         child_unblock(signal); /* returns only if insic ignores the signal */
     exit(WIFSIGNALED(status) ? 128 + signal : WEXITSTATUS(status));

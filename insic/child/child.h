@@ -60,6 +60,10 @@ struct child { /* zeroed before first use */
  * of SIGINT, because only that ends a loop of a shell. */
 void child_split(void);
 
+/* Makes the guard of a later child_split call this before it exits, when all commands have ended.
+ * The guard leaves the children that it had before the split to this function. */
+void child_at_exit(void (*finish)(void *arg), void *arg);
+
 /* Like child_split, for a pool. It returns in each keeper, where those signals stay blocked. insic
  * exits with the first status of a keeper that is not 0, or with 1 if a keeper was killed. */
 void child_split_pool(unsigned keepers);

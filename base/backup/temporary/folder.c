@@ -2,10 +2,13 @@
  * The keeper sends one byte if space has run short. */
 #include "base/backup/temporary/folder.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/file.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -22,6 +25,11 @@
 #define FOLDER_LOCK_MS 1000             /* for the keeper of an owner that has just ended */
 #define FOLDER_DYING_MS 10000           /* for killed processes to disappear */
 
+#define FOLDER_TESTS_NAME "insi-test."
+#define FOLDER_TESTS_RANDOM "XXXXXX"
+#define FOLDER_TESTS_MEMORY "/dev/shm"
+#define FOLDER_TESTS_MEMORY_BYTES (1u << 30)
+
 static int folder_init(struct temporary_folder *folder, const struct config *production)
 {
     const bool has_run = production->run_dir[0] != '\0';
@@ -33,6 +41,19 @@ static int folder_init(struct temporary_folder *folder, const struct config *pro
     /* The paths of sockets are short, so these must hardly be longer than production's. */
     error = error != 0 ? error : path_absolute(run, has_run ? production->run_dir : folder->parent);
     error = error != 0 ? error : path_set(folder->run, run, has_run ? "+" : TEMPORARY_FOLDER);
+    if (error == E_TOO_LARGE)
+        errno = ENAMETOOLONG;
+    return error != 0 ? E_IO : 0;
+}
+
+static int folder_init_for_tests(struct temporary_folder *folder, const char *parent,
+                                 const char *name)
+{
+    *folder = (struct temporary_folder){.is_for_tests = true, .lock_fd = -1, .keeper_fd = -1};
+    int error = path_absolute(folder->parent, parent);
+    error = error != 0 ? error : path_set(folder->path, folder->parent, name);
+    error = error != 0 ? error : path_set(folder->run, folder->parent, name);
+    error = error != 0 ? error : path_set(folder->log, folder->path, "log");
     if (error == E_TOO_LARGE)
         errno = ENAMETOOLONG;
     return error != 0 ? E_IO : 0;
@@ -95,6 +116,13 @@ static void folder_watch(const struct temporary_folder *folder, int fd)
     }
 }
 
+static void folder_await_owner(int fd)
+{
+    pid_t child;
+    while (recv(fd, &child, sizeof(child), 0) > 0)
+        continue;
+}
+
 /* It keeps only the socket and the lock, so that no reader of the owner's output waits for it. */
 static _Noreturn void folder_keep(const struct temporary_folder *folder, int fd)
 {
@@ -106,7 +134,10 @@ static _Noreturn void folder_keep(const struct temporary_folder *folder, int fd)
     if (dup2(fd, STDIN_FILENO) < 0 || dup2(folder->lock_fd, STDOUT_FILENO) < 0)
         _exit(1);
     closefrom(STDERR_FILENO);
-    folder_watch(folder, STDIN_FILENO);
+    if (folder->is_for_tests)
+        folder_await_owner(STDIN_FILENO);
+    else
+        folder_watch(folder, STDIN_FILENO);
     const int error = folder_remove(folder);
     if (folder->has_made_parent) /* a node may need to create it as another user */
         (void)rmdir(folder->parent);
@@ -126,9 +157,21 @@ bool temporary_folder_lacked_space(const struct temporary_folder *folder)
 
 /* ---- the owner ---- */
 
-int temporary_folder_open(struct temporary_folder *folder, const struct config *production)
+static int folder_start_keeper(struct temporary_folder *folder)
 {
     int ends[2];
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0)
+        return E_IO;
+    folder->keeper_fd = ends[0];
+    folder->keeper = fork();
+    if (folder->keeper == 0)
+        folder_keep(folder, ends[1]);
+    close(ends[1]);
+    return folder->keeper > 0 ? 0 : E_IO;
+}
+
+int temporary_folder_open(struct temporary_folder *folder, const struct config *production)
+{
     if (folder_init(folder, production) != 0)
         return E_IO;
     folder->has_made_parent = access(folder->parent, F_OK) != 0;
@@ -137,15 +180,66 @@ int temporary_folder_open(struct temporary_folder *folder, const struct config *
     folder->lock_fd = folder_open_locked(folder->parent, O_RDONLY, FOLDER_LOCK_MS);
     if (folder->lock_fd < 0)
         return errno == EWOULDBLOCK ? E_BUSY : E_IO;
-    if (folder_remove(folder) != 0 || mkdir(folder->path, 0700) != 0 ||
-        socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0)
+    if (folder_remove(folder) != 0 || mkdir(folder->path, 0700) != 0)
         return E_IO;
-    folder->keeper_fd = ends[0];
-    folder->keeper = fork();
-    if (folder->keeper == 0)
-        folder_keep(folder, ends[1]);
-    close(ends[1]);
-    return folder->keeper > 0 ? 0 : E_IO;
+    return folder_start_keeper(folder);
+}
+
+/* The owner of a folder without a log may be about to take its lock. */
+static void folder_sweep_test(const char *parent, const char *name)
+{
+    struct temporary_folder folder;
+    struct stat info;
+    if (folder_init_for_tests(&folder, parent, name) != 0 || lstat(folder.path, &info) != 0 ||
+        info.st_mode != (S_IFDIR | 0700) || info.st_uid != geteuid() ||
+        access(folder.log, F_OK) != 0)
+        return;
+    folder.lock_fd = folder_open_locked(folder.path, O_RDONLY, 0);
+    (void)temporary_folder_close(&folder);
+}
+
+/* An editor or a CI runner may kill a whole tree of processes, and so the keeper too. */
+static void folder_sweep_tests(const char *parent)
+{
+    DIR *listing = opendir(parent);
+    if (!listing)
+        return;
+    for (const struct dirent *entry; (entry = readdir(listing)) != NULL;)
+        if (strlen(entry->d_name) == strlen(FOLDER_TESTS_NAME FOLDER_TESTS_RANDOM) &&
+            strncmp(entry->d_name, FOLDER_TESTS_NAME, strlen(FOLDER_TESTS_NAME)) == 0)
+            folder_sweep_test(parent, entry->d_name);
+    closedir(listing);
+}
+
+static const char *folder_choose_place_for_tests(void)
+{
+    const char *tmpdir = getenv("TMPDIR");
+    uint64_t free_bytes;
+    if (access(FOLDER_TESTS_MEMORY, W_OK) == 0 &&
+        path_space(FOLDER_TESTS_MEMORY, &free_bytes, NULL) == 0 &&
+        free_bytes >= FOLDER_TESTS_MEMORY_BYTES)
+        return FOLDER_TESTS_MEMORY;
+    return tmpdir && tmpdir[0] ? tmpdir : "/tmp";
+}
+
+int temporary_folder_open_for_tests(struct temporary_folder *folder)
+{
+    const char *parent = folder_choose_place_for_tests();
+    struct temporary_folder pattern;
+    folder_sweep_tests(parent);
+    const int error =
+        folder_init_for_tests(&pattern, parent, FOLDER_TESTS_NAME FOLDER_TESTS_RANDOM);
+    *folder = pattern;
+    if (error != 0 || !mkdtemp(pattern.path) ||
+        folder_init_for_tests(folder, parent, strrchr(pattern.path, '/') + 1) != 0)
+        return E_IO;
+    folder->lock_fd = folder_open_locked(folder->path, O_RDONLY, 0);
+    if (folder->lock_fd >= 0)
+        return folder_start_keeper(folder);
+    const int reason = errno;
+    (void)rmdir(folder->path);
+    errno = reason;
+    return E_IO;
 }
 
 int temporary_folder_close(struct temporary_folder *folder)

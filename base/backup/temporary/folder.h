@@ -1,8 +1,10 @@
-/* folder.h - <dataDir>/+undo, the folder of the temporary node (node.h), and its *keeper*.
+/* folder.h - the folder of a temporary node (node.h), and its *keeper*: a small process in its own
+ * session, which removes the folder when its owner ends in any way.
  *
- * The folder holds every tenant's data, on production's disk. So a small process in its own session
- * removes it when its owner ends in any way, or when the disk's space runs short. A lock on dataDir
- * allows one folder at a time. */
+ * <dataDir>/+undo holds every tenant's data, on production's disk. So its keeper also removes it
+ * when the disk's space runs short. A lock on dataDir allows one such folder at a time.
+ *
+ * A folder for tests has a new name, and the lock is on the folder itself. */
 #ifndef INSI_BASE_BACKUP_TEMPORARY_FOLDER_H
 #define INSI_BASE_BACKUP_TEMPORARY_FOLDER_H
 
@@ -13,11 +15,11 @@
 #define TEMPORARY_FOLDER "+undo" /* no node can have this name */
 
 struct temporary_folder {
-    char parent[PATH_BYTES]; /* production's dataDir */
+    char parent[PATH_BYTES]; /* production's dataDir, or the place for tests */
     char path[PATH_BYTES];
     char run[PATH_BYTES]; /* the node's runDir */
     char log[PATH_BYTES]; /* what the node prints */
-    bool has_made_parent;
+    bool has_made_parent, is_for_tests;
     int lock_fd, keeper_fd;
     pid_t keeper;
 };
@@ -25,6 +27,9 @@ struct temporary_folder {
 /* Makes an empty folder, and forks. E_BUSY: another process has one. E_IO with errno. Call
  * temporary_folder_close in every case. */
 int temporary_folder_open(struct temporary_folder *folder, const struct config *production);
+/* The same for tests: in /dev/shm if that has 1 GiB free, and otherwise in TMPDIR. It first removes
+ * this user's folders there that have lost both owner and keeper. E_IO with errno. */
+int temporary_folder_open_for_tests(struct temporary_folder *folder);
 /* Returns when the folder is removed, or E_IO with errno. */
 int temporary_folder_close(struct temporary_folder *folder);
 

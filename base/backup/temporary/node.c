@@ -24,6 +24,9 @@
 #define TEMPORARY_PROOF_MS 2000 /* a source's log-end lags by a second */
 #define TEMPORARY_SILENCE_S 300 /* within a backup */
 #define TEMPORARY_LOG_BYTES (4u << 20)
+#define TEMPORARY_TESTS_POLL_MS 10
+#define TEMPORARY_TESTS_START_S 60
+#define TEMPORARY_TESTS_TRIES 5
 
 __attribute__((format(printf, 2, 3))) static int temporary_fail(struct temporary_node *node,
                                                                 const char *format, ...)
@@ -48,19 +51,24 @@ static struct sockaddr_in temporary_address(uint16_t port)
         .sin_family = AF_INET, .sin_port = htons(port), .sin_addr = {htonl(INADDR_LOOPBACK)}};
 }
 
-static int temporary_choose_port(struct temporary_node *node)
+/* Returns a socket that holds a free port, or -1. insid can bind that port meanwhile, but the
+ * kernel gives it to no other program that asks for a free one. */
+static int temporary_reserve_port(struct temporary_node *node, uint16_t *out_port)
 {
+    static const int on = 1;
     struct sockaddr_in address = temporary_address(0);
     socklen_t len = sizeof(address);
     const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    int error = 0;
-    if (fd < 0 || bind(fd, (struct sockaddr *)&address, len) != 0 ||
-        getsockname(fd, (struct sockaddr *)&address, &len) != 0)
-        error = temporary_fail_file(node, "find a free port on", "127.0.0.1");
+    if (fd >= 0 && bind(fd, (struct sockaddr *)&address, len) == 0 &&
+        getsockname(fd, (struct sockaddr *)&address, &len) == 0 &&
+        setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) == 0) {
+        *out_port = ntohs(address.sin_port);
+        return fd;
+    }
+    (void)temporary_fail_file(node, "find a free port on", "127.0.0.1");
     if (fd >= 0)
         close(fd);
-    node->port = ntohs(address.sin_port);
-    return error;
+    return -1;
 }
 
 /* Returns the socket for the response, or -1. A read of it waits for up to limit_s. */
@@ -107,7 +115,8 @@ static void temporary_on_bad_default(const char *message, void *arg)
     (void)temporary_fail(arg, "%s", message);
 }
 
-/* Its shmDir is on the disk too, so storage's map would only move from there. */
+/* Its shmDir is beside its data, so storage's map would only move from there. production is NULL
+ * for tests. */
 static int temporary_write_config(struct temporary_node *node, const struct config *production)
 {
     static const char text[] =
@@ -123,14 +132,19 @@ static int temporary_write_config(struct temporary_node *node, const struct conf
     token_secret_new(secret);
     token_root(slice_text(secret), node->token);
     config.instance_secret = secret;
-    config.root_prefix = production->root_prefix;
-    config.root_prefix_file = production->root_prefix_file;
     config.data_dir = node->data;
     config.run_dir = node->folder.run;
     config.shm_dir = node->folder.path;
-    config.cache = production->cache;
-    config.events = production->events;
-    config.watch = production->watch;
+    if (production) {
+        config.root_prefix = production->root_prefix;
+        config.root_prefix_file = production->root_prefix_file;
+        config.cache = production->cache;
+        config.events = production->events;
+        config.watch = production->watch;
+    } else {
+        config.logging.level = LOG_LEVEL_WARN; /* each test would add audit lines */
+        config.nodes[0].raft.port = config.nodes[0].raft_address.port = node->raft_port;
+    }
     config.nodes[0].http.port = config.nodes[0].http_address.port = node->port;
     int error = path_set(prefix_file, node->folder.path, "root-prefix");
     /* A file of its own keeps a prefix that resembles a variable, but loses its line ends. */
@@ -257,7 +271,7 @@ static int temporary_spawn(struct temporary_node *node, const char *source, cons
                                 .quiet = true,
                                 .input_fd = source ? node->backup_fd : 0,
                                 .log_fd = temporary_folder_begin_log(&node->folder),
-                                .is_background = true};
+                                .is_background = !node->folder.is_for_tests};
     if (spawn.log_fd < 0)
         return temporary_folder_lacked_space(&node->folder)
                    ? temporary_explain(node)
@@ -327,6 +341,35 @@ static int temporary_rescue(struct temporary_node *node, const char *source, con
     }
 }
 
+static int temporary_await_empty(struct temporary_node *node)
+{
+    const uint64_t deadline_ms = clock_boot_ms() + TEMPORARY_TESTS_START_S * UINT64_C(1000);
+    int error = 0;
+    while (error == 0 && !temporary_is_ready(node)) {
+        (void)poll(NULL, 0, TEMPORARY_TESTS_POLL_MS);
+        error = temporary_node_check(node);
+        if (error == 0 && clock_boot_ms() >= deadline_ms)
+            error = temporary_fail(node, "the temporary node is not ready after %d s: %s",
+                                   TEMPORARY_TESTS_START_S, temporary_read_log(node));
+    }
+    return error;
+}
+
+static int temporary_start_empty(struct temporary_node *node)
+{
+    const int http_fd = temporary_reserve_port(node, &node->port);
+    if (http_fd < 0)
+        return E_IO;
+    const int raft_fd = temporary_reserve_port(node, &node->raft_port);
+    int error = raft_fd < 0 ? E_IO : temporary_write_config(node, NULL);
+    error = error != 0 ? error : temporary_spawn(node, NULL, NULL);
+    error = error != 0 ? error : temporary_await_empty(node);
+    if (raft_fd >= 0)
+        close(raft_fd);
+    close(http_fd);
+    return error;
+}
+
 /* ---- the steps ---- */
 
 int temporary_node_open(struct temporary_node *node, const struct config *production)
@@ -353,8 +396,11 @@ int temporary_node_open_with(struct temporary_node *node, const struct config *p
     snprintf(node->insid, sizeof(node->insid), "%s", insid);
     if (access(node->insid, X_OK) != 0)
         return temporary_fail_file(node, "run", node->insid);
-    error = temporary_choose_port(node);
-    return error != 0 ? error : temporary_write_config(node, production);
+    const int port_fd = temporary_reserve_port(node, &node->port);
+    if (port_fd < 0)
+        return E_IO;
+    close(port_fd);
+    return temporary_write_config(node, production);
 }
 
 int temporary_node_prepare(struct temporary_node *node, const char *source, const char *point)
@@ -384,6 +430,25 @@ int temporary_node_start(struct temporary_node *node)
         error = temporary_node_check(node);
     }
     return error;
+}
+
+int temporary_node_start_for_tests(struct temporary_node *node)
+{
+    *node = (struct temporary_node){0};
+    buf_init(&node->log, TEMPORARY_LOG_BYTES);
+    if (temporary_folder_open_for_tests(&node->folder) != 0 ||
+        path_set(node->config, node->folder.path, "cluster.yaml") != 0 ||
+        path_set(node->data, node->folder.path, "data") != 0)
+        return temporary_fail_file(node, "create a folder in", node->folder.parent);
+    if (spawn_find_beside(node->insid, proc_program(PROC_SUPERVISOR)) != 0)
+        return temporary_fail_file(node, "run", node->insid);
+    for (unsigned tries = 1;; tries++) { /* a program may bind a reserved port by its number */
+        const int error = temporary_start_empty(node);
+        if (error == 0 || tries == TEMPORARY_TESTS_TRIES ||
+            !strstr(temporary_read_log(node), "cannot listen on"))
+            return error;
+        temporary_kill(node);
+    }
 }
 
 /* The gateway answers when the snapshot is made, or has stalled. */

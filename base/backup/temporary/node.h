@@ -1,8 +1,9 @@
-/* node.h - a rescue node that lasts for one command, such as insic undo.
+/* node.h - a node that lasts for one command, such as insic undo or insic test.
  *
- * It is the insid beside this program, as a child with a low priority that dies with its parent.
- * All its files are in one folder (folder.h). Call open, prepare and start, and close in every
- * case. The functions block, and print nothing. After an error, `problem` has a text for people. */
+ * It is the insid beside this program, as a child that dies with its parent. All its files are in
+ * one folder (folder.h). For a rescue node, which has a low priority, call open, prepare and start.
+ * For an empty one, call start_for_tests. Call close in every case. The functions block, and print
+ * nothing. After an error, `problem` has a text for people. */
 #ifndef INSI_BASE_BACKUP_TEMPORARY_NODE_H
 #define INSI_BASE_BACKUP_TEMPORARY_NODE_H
 
@@ -28,9 +29,11 @@ struct temporary_node {
     uint64_t last_index; /* of a source that has no write at or after the time; else 0 */
     char problem[LOG_LINE_BYTES];
 
-    char insid[PATH_BYTES], data[PATH_BYTES];
-    uint16_t port;
+    uint16_t port; /* for HTTP, on 127.0.0.1 */
     char token[TOKEN_ROOT_BYTES];
+
+    char insid[PATH_BYTES], data[PATH_BYTES];
+    uint16_t raft_port; /* 0: a rescue node has none */
     pid_t child;
     struct buf log;
 };
@@ -49,6 +52,8 @@ int temporary_node_locate(struct temporary_node *node, const char *source, const
 
 /* Returns when the prepared node has replayed its log, and serves. E_IO. */
 int temporary_node_start(struct temporary_node *node);
+/* Makes an empty node with a folder of its own, and returns when it serves. It forks. E_IO. */
+int temporary_node_start_for_tests(struct temporary_node *node);
 /* E_IO if the started node has ended or lost a worker. That explains a failed request to it. */
 int temporary_node_check(struct temporary_node *node);
 /* Returns a socket that reads a backup of the started node. The caller closes it. E_IO. */

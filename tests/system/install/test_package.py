@@ -59,6 +59,7 @@ def test_a_package_is_installed_upgraded_removed_and_purged(machine, tmp_path):
     machine.run(f"{SERVES} && insic --root set greeting hello")
     assert machine.run(f"stat -c '%U %a' {CONFIG} /var/lib/insi") == "insi 600\ninsi 700\n"
     assert CONFINED in machine.run("insid ctl status")
+    assert machine.run("runuser -u nobody -- insic test -- insic setnx greeting hi") == "OK\n"
     assert ".symtab" not in machine.run("readelf -S /usr/bin/insi[cd] /usr/libexec/insi/insi-*")
     if shutil.which("zsh"):
         found = machine.run("zsh -fc 'autoload compinit; compinit -D; echo $_comps[insid]'")

@@ -101,6 +101,8 @@ def test_three_nodes_serve_with_nothing_but_busybox(root: Path, shell: Shell) ->
     seen = shell(f"env -i {' '.join(given)} ./insic --root lock name -- env").splitlines()
     assert [line for line in seen if not line.startswith("INSI_")] == given
 
+    assert shell("insic test -- sh -c 'insic setnx greeting hi && insic get greeting'") == "OK\nhi"
+
     # Without a configuration, insic trusts the system's CAs, wherever the system keeps them.
     key = shell("insic --root api add demo | sed -n 's/^API Key: *//p'")
     ping = f"cd /; INSI_API_KEY={key} insic --timeout 5s --endpoint https://{HOSTS[1]}:8443 ping"
