@@ -56,7 +56,8 @@ conformance: all programs-clients $(if $(SHORT),,$(if $(wildcard $(RELEASE_BUILD
 .PHONY: test-guide
 test-guide: all programs-clients
 	$(Q)INSI_TEST_VENV=$(PYTHON_VENV) INSI_TEST_DRIVERS='$(CHOSEN_LANGUAGES)' $(GO_ENV) \
-	    $(SUITE) pytest $@ tests/clients/test_guide_tabs.py $(PYTEST_ARGS)
+	    $(SUITE) pytest $@ tests/clients/test_guide_tabs.py tests/clients/test_guide_testing.py \
+	    $(PYTEST_ARGS)
 
 # Nodes of 0.3.0 have no consumer groups, so they get the shops of 0.4.0, with today's libraries.
 OLD_SHOPS := $(CLIENTS)/old/examples/shop
@@ -171,6 +172,8 @@ test-frameworks: all $(FRAMEWORKS_VENV)/installed
 CELERY_VENV := $(CLIENTS)/celery
 # test_versions.py puts these releases of Celery and kombu before the newest ones.
 OLDER_CELERY := 5.3.0:5.3.0 5.6.3:5.6.2
+# Only test_testing_guide.py loads this plugin.
+PYTEST_DJANGO := 4.14.0
 
 # The integration tests of Celery and kombu are only in their source releases.
 $(CELERY_VENV)/installed: tests/clients/on_celery/requirements.txt clients/python/pyproject.toml
@@ -182,6 +185,8 @@ $(CELERY_VENV)/installed: tests/clients/on_celery/requirements.txt clients/pytho
 	    --exclude="$$name-*/$$name" || exit; done
 	$(Q)for pair in $(OLDER_CELERY); do $(@D)/bin/pip install -q --no-compile --no-deps \
 	    --target $(@D)/older/$${pair%.*:*} celery==$${pair%:*} kombu==$${pair#*:} || exit; done
+	$(Q)$(@D)/bin/pip install -q --no-compile --no-deps --target $(@D)/pytest-django \
+	    pytest-django==$(PYTEST_DJANGO)
 	$(Q)touch $@
 
 ## make test-celery   Celery on INSI, and examples/django; test-celery-long has all upstream tests

@@ -4,6 +4,7 @@ import os
 import shutil
 
 import pytest
+from guide_project import project  # noqa: F401 - a fixture
 
 from harness.scratch import Scratch
 from system.conftest import *

@@ -21,7 +21,6 @@ from harness.shell import Shell, scripts
 from harness.wait import until
 
 (CONNECT,) = scripts("guide/clients.md", "python", "Before you begin")
-FIXTURES, USER_TEST = scripts("guide/clients.md", "python", "Testing your program")
 FILES = 12
 # The first call suspends its whole process, renewals included. kill(2) would signal the main
 # thread, and the handler's thread could commit before that one runs.
@@ -74,14 +73,6 @@ def counter(api, key):
 def shell(shared, token, tmp_path):
     with Shell(tmp_path, shared, token) as made:
         yield made
-
-
-def test_the_fixtures_give_each_test_an_empty_tenant(shell, api, tmp_path):
-    (tmp_path / "conftest.py").write_text(FIXTURES)
-    for name in ("test_first.py", "test_second.py"):
-        (tmp_path / name).write_text(USER_TEST)
-    assert "2 passed" in shell.run(shlex.join([PYTHON, "-m", "pytest"]))
-    assert counter(api, "takings") == 0, "the cluster in the user's environment is untouched"
 
 
 def test_a_fixed_api_key_works(shell, root):

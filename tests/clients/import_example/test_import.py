@@ -224,7 +224,7 @@ def test_each_committed_row_becomes_one_job(shell, cluster, token, postgres):
 
 def test_the_guide_s_service_passes_its_test(tmp_path):
     service, test = scripts("guide/postgresql.md", "python")
-    fixtures, _ = scripts("guide/clients.md", "python", "Testing your program")
+    (fixtures,) = scripts("guide/testing.md", "python", "The setup for pytest")
     for name, code in {"app.py": service, "test_app.py": test, "conftest.py": fixtures}.items():
         (tmp_path / name).write_text(code)
     shutil.copy(EXAMPLE / "outbox.py", tmp_path)

@@ -1,0 +1,56 @@
+"""The Python of docs/guide/testing.md, with plain pytest, and with pytest-django and xdist."""
+
+import sys
+
+import pytest
+
+from harness.shell import scripts
+
+# It is outside the environment, because it would change how all other tests there run.
+PYTEST_DJANGO = f"{sys.prefix}/pytest-django"
+SETTINGS = """
+import os
+CACHES = {"default": {"BACKEND": "insi.django.Cache", "LOCATION": os.environ["SHOP_URL"]}}
+INSTALLED_APPS = ["shop"]
+"""
+MORE = """
+import pytest
+from django.core.cache import cache
+from helpers import drain, jobs
+import shop
+
+@pytest.mark.parametrize("number", range(6))
+def test_each_test_begins_empty(db, number):
+    assert (cache.get("page"), shop.db.get("k"), jobs(shop.mails)) == (None, None, [])
+    cache.clear()
+    cache.set("page", "old"), shop.db.set("k", str(number)), shop.sign_up("ada")
+    assert db.get("k").text == str(number)
+
+def test_a_postponed_job_runs_again_and_an_error_is_raised(db):
+    queue, steps = db.queue("plain"), iter([lambda job: job.postpone(3600), lambda job: "done"])
+    queue.push("a")
+    assert drain(queue, lambda job: next(steps)(job)) == ["done"]
+    queue.push("b")
+    with pytest.raises(ZeroDivisionError):
+        drain(queue, lambda job: 1 / 0)
+"""
+
+
+@pytest.mark.parametrize(
+    ("words", "path"),
+    [([], ""), (["-n", "2", "--ignore=test_site.py"], PYTEST_DJANGO)],
+    ids=["plain", "pytest-django and xdist"],
+)
+def test_the_examples_pass(project, words, path):
+    project.copy_blocks("python")
+    project.write("tasks.py", scripts("guide/celery.md", "python")[0])
+    project.write("settings.py", SETTINGS)
+    project.write("test_more.py", MORE)
+    printed = project.run(
+        *(sys.executable, "-m", "pytest", *words),
+        PYTHONPATH=path,
+        DJANGO_SETTINGS_MODULE="settings",
+        CELERY_BROKER_URL=project.variables["SHOP_URL"],
+    )
+    assert f" {10 if words else 13} passed" in printed
+    assert ("django: version" in printed) == bool(path)
