@@ -1,5 +1,6 @@
 """Fixtures: nodes of a test's own, and one node that all contract tests of a process share."""
 
+import functools
 import os
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from harness import binaries, browser, disk, scratch, seeds, settings, timing
 from harness.client import Client
 from harness.cluster import Cluster
+from harness.console import Console
 from harness.tenants import Tenant
 from insic_tool import Tool
 
@@ -286,3 +288,29 @@ def chromium(shared_chromium):
     """A browser. The tabs that the test opens end with it."""
     yield shared_chromium
     shared_chromium.close_tabs()
+
+
+@pytest.fixture
+def open_console(chromium):
+    """Opens the console of a node. No script may fail, and none may break the page's policy."""
+    yield functools.partial(Console, chromium)
+    assert chromium.faults == []
+
+
+@pytest.fixture(scope="module")
+def idle_consoles():
+    return []
+
+
+@pytest.fixture
+def console(open_console, chromium, shared, idle_consoles):
+    """The shared node's console, signed out. Tests share its tab, because loading the page costs
+    three times as much as most tests."""
+    if not idle_consoles:
+        idle_consoles.append(open_console(shared))
+        chromium.keep_last_tab()
+    console = idle_consoles.pop()
+    console.show()
+    yield console
+    console.reset()
+    idle_consoles.append(console)

@@ -2,7 +2,6 @@
 
 import base64
 import contextlib
-import functools
 import json
 import pathlib
 import re
@@ -15,7 +14,7 @@ import pytest
 from harness import batches, binaries
 from harness.certificates import Authority
 from harness.client import expect
-from harness.console import PHONE, Console, Relay
+from harness.console import PHONE, Relay
 from harness.wait import until
 
 FILES = pathlib.Path(binaries.SOURCE, "procs/gateway/console")
@@ -24,32 +23,6 @@ DATA_VIEWS = ["Values", "Cache", "Counters", "Locks", "Queues", "Batches", "Blob
 PNG = base64.b64decode(  # 3 by 2 pixels
     "iVBORw0KGgoAAAANSUhEUgAAAAMAAAACAQAAAAC1D1u3AAAADElEQVR4nGNgYGAAAAAEAAH2FzhVAAAAAElFTkSuQmCC"
 )
-
-
-@pytest.fixture
-def open_console(chromium):
-    """Opens the console of a node. No script may fail, and none may break the page's policy."""
-    yield functools.partial(Console, chromium)
-    assert chromium.faults == []
-
-
-@pytest.fixture(scope="module")
-def idle_consoles():
-    return []
-
-
-@pytest.fixture
-def console(open_console, chromium, shared, idle_consoles):
-    """The shared node's console, signed out. Tests share its tab, because loading the page costs
-    three times as much as most tests."""
-    if not idle_consoles:
-        idle_consoles.append(open_console(shared))
-        chromium.keep_last_tab()
-    console = idle_consoles.pop()
-    console.show()
-    yield console
-    console.reset()
-    idle_consoles.append(console)
 
 
 @pytest.fixture

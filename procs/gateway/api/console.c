@@ -26,6 +26,7 @@
     X(events, js, CONSOLE_SCRIPT)                                                                  \
     X(fields, js, CONSOLE_SCRIPT)                                                                  \
     X(format, js, CONSOLE_SCRIPT)                                                                  \
+    X(job_cells, js, CONSOLE_SCRIPT)                                                               \
     X(job_search, js, CONSOLE_SCRIPT)                                                              \
     X(jobs, js, CONSOLE_SCRIPT)                                                                    \
     X(json, js, CONSOLE_SCRIPT)                                                                    \
@@ -37,6 +38,7 @@
     X(queue_activity, js, CONSOLE_SCRIPT)                                                          \
     X(queues, js, CONSOLE_SCRIPT)                                                                  \
     X(route, js, CONSOLE_SCRIPT)                                                                   \
+    X(runs, js, CONSOLE_SCRIPT)                                                                    \
     X(schedules, js, CONSOLE_SCRIPT)                                                               \
     X(stream, js, CONSOLE_SCRIPT)                                                                  \
     X(tenants, js, CONSOLE_SCRIPT)                                                                 \

@@ -7,7 +7,8 @@ import {
   badge, button, buttons, code, hint, html, link, muted, paragraph, svg, tabLink, tiles,
 } from "./dom.js";
 import * as format from "./format.js";
-import { batchLink, errorCell, queueLink } from "./jobs.js";
+import { errorCell } from "./job_cells.js";
+import { batchLink, queueLink } from "./jobs.js";
 import { List, noneWith, PAGE_ROWS, prefixOf, searchableList } from "./list.js";
 import { address, go } from "./route.js";
 import { Heading } from "./view.js";

@@ -52,6 +52,9 @@ export const microseconds = (amount) => seconds(amount && amount / 1e6);
 /** @param {string | null} text as the server writes dates: 2026-11-24T08:15:30.123Z */
 export const date = (text) => (text ? `${text.slice(0, 10)} ${text.slice(11, 16)} UTC` : NONE);
 
+/** @param {Date} moment */
+export const second = (moment) => `${moment.toISOString().slice(0, 19).replace("T", " ")} UTC`;
+
 /** @param {string | null} text a date of which only the hour is known */
 export const hour = (text) => date(text).replace(/(\d\d):\d\d/, "$1:00–$1:59");
 

@@ -1,4 +1,4 @@
-// job_search.js - finds jobs by their text. No call does that, so it reads the queue page by page.
+// job_search.js - finds jobs or runs by their text. No call does that, so it reads page by page.
 
 import { decode } from "./content.js";
 import { button, html, muted, say } from "./dom.js";
@@ -6,9 +6,14 @@ import * as format from "./format.js";
 import { PAGE_ROWS } from "./list.js";
 import { nullIfLimited } from "./view.js";
 
-/** @typedef {import("./jobs.js").Job} Job */
+/** @typedef {Partial<import("./jobs.js").Job> & {preview?: string}} Item a job or a run */
 
-const VALUE_BYTES = 2 ** 20;
+/**
+ * @template {Item} Row
+ * @typedef {(page: {after?: string, limit: number}) => Promise<{data: Row[], next?: string}>} Load
+ */
+
+export const SEARCHED_BYTES = 2 ** 20; // of a value
 const REQUEST_JOBS = 1000;
 
 // One page of results reads no more than this.
@@ -18,9 +23,9 @@ const PAGE_BYTES = 256 * 2 ** 20;
 /**
  * Returns the texts of a job that a search reads. Binary formats have text in them, and many
  * programs write the letter é as \u00e9 in JSON.
- * @param {Job} item
+ * @param {Item} item
  */
-function textsOf({ job = "", value = "", encoding, error = "" }) {
+function textsOf({ job = "", preview = "", value = preview, encoding, error = "" }) {
   const stored = encoding ? new TextDecoder().decode(decode({ value, encoding })) : value;
   const unescaped = stored.replace(/\\u([0-9a-f]{4})/gi,
     (_, digits) => String.fromCharCode(parseInt(digits, 16)));
@@ -28,8 +33,8 @@ function textsOf({ job = "", value = "", encoding, error = "" }) {
 }
 
 export class JobSearch {
-  #context;
   #text;
+  #noun;
   #isStopped = false;
   #progress = muted();
   /** Shows the progress while a search runs. */
@@ -38,38 +43,42 @@ export class JobSearch {
   /** What the last search has read. */
   summary = "";
 
-  /** @param {import("./view.js").Context} context @param {string} text */
-  constructor(context, text) {
-    this.#context = context;
+  /** @param {string} text @param {"job" | "run"} noun */
+  constructor(text, noun) {
     this.#text = text;
+    this.#noun = noun;
   }
 
   /**
    * Reads until it has a page of results, has read too much, or the user stops it.
-   * @param {{key: string, state: string, after?: string}} query
-   * @param {number} total the jobs in this state
+   * @template {Item} Row
+   * @param {Load<Row>} load @param {string | undefined} after
+   * @param {number} [total] how many there are, if that is known
    */
-  async run(query, total) {
+  async run(load, after, total) {
     this.#isStopped = false;
     this.element.hidden = false;
     try {
-      return await this.#read(query, total);
+      return await this.#read(load, after, total);
     } finally {
       this.element.hidden = true;
     }
   }
 
-  /** @param {{key: string, state: string, after?: string}} query @param {number} total */
-  async #read(query, total) {
-    const wanted = this.#text.toLowerCase();
-    /** @type {Job[]} */
+  /**
+   * @template {Item} Row
+   * @param {Load<Row>} load @param {string | undefined} after @param {number} [total]
+   */
+  async #read(load, after, total) {
+    const [wanted, noun] = [this.#text.toLowerCase(), this.#noun];
+    /** @type {Row[]} */
     const data = [];
-    let { after } = query;
     let [limit, jobs, bytes, skipped] = [REQUEST_JOBS, 0, 0, 0];
     while (!this.#isStopped && data.length < PAGE_ROWS && jobs < PAGE_JOBS && bytes < PAGE_BYTES) {
-      say(this.#progress, `Searched ${format.count(jobs)} of ${format.several(total, "job")}, ` +
-        `and found ${format.count(data.length)}…`);
-      const page = await this.#fetch({ ...query, after, limit, max_bytes: VALUE_BYTES });
+      const read = total === undefined ? format.several(jobs, noun)
+        : `${format.count(jobs)} of ${format.several(total, noun)}`;
+      say(this.#progress, `Searched ${read}, and found ${format.count(data.length)}…`);
+      const page = await load({ after, limit }).catch(nullIfLimited);
       if (!page) continue;
       const found = page.data.filter((job) =>
         textsOf(job).some((text) => text.toLowerCase().includes(wanted)));
@@ -86,20 +95,13 @@ export class JobSearch {
     }
     this.summary = [
       this.#isStopped && "Stopped.",
-      `Searched ${format.several(jobs, "job")} of this tab for “${format.visible(this.#text)}”.`,
-      skipped > 0 && `${format.several(skipped, "value")} of more than ` +
-        `${format.bytes(VALUE_BYTES)} could not be searched.`,
-      after && "Next searches the following jobs.",
+      `Searched ${format.several(jobs, noun)} of this tab for “${format.visible(this.#text)}”.`,
+      skipped > 0 && (noun === "run"
+        ? `${format.several(skipped, "run")} had only the beginning of the value.`
+        : `${format.several(skipped, "value")} of more than ${format.bytes(SEARCHED_BYTES)} ` +
+          "could not be searched."),
+      after && `Next searches the following ${noun}s.`,
     ].filter(Boolean).join(" ");
     return { data, next: after, isCostly: true };
-  }
-
-  /**
-   * Returns null after waiting for a rate limit.
-   * @param {import("./client.js").Query} query @returns {Promise<{data: Job[], next?: string}?>}
-   */
-  #fetch(query) {
-    const { client, signal } = this.#context;
-    return client.json("/queue/items", { query, signal }).catch(nullIfLimited);
   }
 }

@@ -1,20 +1,23 @@
 // jobs.js - the views of one queue with its jobs, and of one job.
 
-import { hasStatus } from "./client.js";
-import { contentOf, preview, viewer } from "./content.js";
-import { show } from "./dialog.js";
+import { hasStatus, isFinal } from "./client.js";
+import { contentOf, viewer } from "./content.js";
 import {
   badge, button, buttons, card, code, empty, hint, html, link, muted, paragraph, table, tabLink,
   tiles, update,
 } from "./dom.js";
 import { input, searchForm } from "./fields.js";
 import * as format from "./format.js";
-import { JobSearch } from "./job_search.js";
-import { jsonFault } from "./json.js";
+import { errorCell, membersOf, nameOf, shortName, valueCell, wholeError } from "./job_cells.js";
+import { JobSearch, SEARCHED_BYTES } from "./job_search.js";
 import { List, PAGE_ROWS } from "./list.js";
 import * as actions from "./queue_actions.js";
 import { activityFacts, holdOf, QueueCharts, rateLimit } from "./queue_activity.js";
 import { address, go } from "./route.js";
+import {
+  identifyRun, keepsRuns, loadRuns, loadRunsOfJob, mayRunAgain, outcomeOf, runAgain, runColumns,
+  runsCard, runsNote, taskNotes,
+} from "./runs.js";
 import { loadSchedules, scheduleCards } from "./schedules.js";
 import { patternWarning } from "./topics.js";
 import {
@@ -23,6 +26,8 @@ import {
 
 /** @typedef {import("./view.js").Context} Context */
 /** @typedef {import("./queue_actions.js").Queue} Queue */
+/** @typedef {import("./runs.js").Run} Run */
+/** @typedef {import("./runs.js").Runs} Runs */
 
 /**
  * An item of /queue/items. One that was pushed below level 3 may have no `job` yet.
@@ -33,14 +38,7 @@ import {
  */
 
 const PREVIEWED_BYTES = 4096;
-const ERROR_CHARACTERS = 120;
 const JOB_ID = /^j[0-9a-f]{8,}$/;
-const NAMING_MEMBERS = ["task", "topic"];
-const FIRST_MEMBER = /^\{"\w+": ?"([^"]*)",/;
-const NAME_CHARACTERS = 120;
-const KEY_CHARACTERS = 40;
-const FAN_OUT_PART = /\/parts\/[0-9a-f]{32}\/(\d{3})$/; // its order key, which the libraries make
-const PARSED_CHARACTERS = 64 * 1024;
 
 /** @type {Record<string, {title: string, count: (queue: Queue) => number, due?: string}>} */
 const TABS = {
@@ -56,15 +54,6 @@ export const queueLink = (key, state) => link(address("queues", { key, state }),
 
 /** @param {string} key @param {string} [shown] */
 export const batchLink = (key, shown = key) => link(address("batches", { key }), code(shown));
-
-/**
- * A name in a row of jobs, which a long one would make many lines high.
- * @param {string} name
- */
-function shortName(name) {
-  const part = FAN_OUT_PART.exec(name);
-  return part ? `part ${Number(part[1])}` : format.clip(name, KEY_CHARACTERS);
-}
 
 /**
  * @param {Context} context @param {import("./route.js").Params & {order_key: string}} place
@@ -86,70 +75,19 @@ function loadJobsOfKey(context, query) {
   return context.client.send("/queue/items", read, { query, headers });
 }
 
-/** @param {Job} job @returns {Record<string, any>} empty unless its value is a JSON object */
-function membersOf({ value = "", encoding }) {
-  const mayBeObject = !encoding && value.length <= PARSED_CHARACTERS && /^\s*\{/.test(value);
-  return mayBeObject && !jsonFault(value) ? JSON.parse(value) : {};
-}
-
-/**
- * Returns what a job is about: frameworks put that into a member of a JSON value.
- * @param {Record<string, any>} members
- */
-function nameOf(members) {
-  const name = NAMING_MEMBERS.map((member) => members[member])
-    .find((found) => found && typeof found === "string");
-  return name && format.clip(name, NAME_CHARACTERS);
-}
-
-/** @param {string} error */
-const wholeError = (error) => html("pre", { class: "error" }, error);
-
-/**
- * A command's stderr ends with its message. A library's error begins with it, and ends with the
- * indented frames of a stack. Go indents only every second line, and may be cut off in between.
- * @param {Context} context @param {Job} job
- */
-export function errorCell(context, { job, error }) {
-  if (!error) return format.NONE;
-  const lines = error.trim().split(/\r?\n/);
-  const last = lines[lines.length - 1];
-  const endsWithStack = /^[ \t]/.test(last) || /^\t.*\.go:\d+$/.test(lines[lines.length - 2] ?? "");
-  const message = endsWithStack ? lines[0] : last;
-  const open = () => show(context, `Error of ${job}`, [wholeError(error)]);
-  const made = button(format.visible(format.clip(message, ERROR_CHARACTERS)), open, "key error");
-  made.title = error;
-  return made;
-}
-
-/**
- * The name of a job if it has one, and its value without a beginning that would repeat the name.
- * For a task of Celery, its arguments stand for the value.
- * @param {Job} job
- */
-function valueCell(job) {
-  if (job.headers?.["insi-parts"]) {
-    return html("span", {}, badge("final job of a fan-out", "info"), " ", preview(job));
-  }
-  const members = membersOf(job);
-  const name = nameOf(members);
-  if (!name) return preview(job);
-  const { argsrepr, kwargsrepr } = members.headers ?? {};
-  const parts = [argsrepr, kwargsrepr].filter((part) => typeof part === "string" && part !== "{}");
-  const value = parts.join(" ") ||
-    job.value?.replace(FIRST_MEMBER, (whole, text) => (text === name ? "…" : whole));
-  return html("span", {}, html("strong", { class: "name" }, code(name)), " ", preview({ value }));
-}
-
 /** @param {Queue} queue @param {string} state the present one @param {string} [text] searched */
 function tabLinks(queue, state, text) {
   const tabs = Object.entries(TABS).filter(([name]) => queue.dead || name !== "dead");
-  return tabs.map(([name, { title, count }]) => {
-    const isAlarming = name === "dead" && count(queue) > 0;
-    const place = address("queues", { key: queue.key, state: name, text });
-    return tabLink(place, name === state, title, " ",
-      badge(format.count(count(queue)), isAlarming ? "bad" : "info"));
-  });
+  const place = (/** @type {string} */ name) =>
+    address("queues", { key: queue.key, state: name, text });
+  return [
+    ...tabs.map(([name, { title, count }]) => {
+      const isAlarming = name === "dead" && count(queue) > 0;
+      return tabLink(place(name), name === state, title, " ",
+        badge(format.count(count(queue)), isAlarming ? "bad" : "info"));
+    }),
+    tabLink(place("runs"), state === "runs", "Past runs"),
+  ];
 }
 
 /** @param {Queue} queue @param {string} state the present one @param {string} order_key */
@@ -201,6 +139,7 @@ function settings(queue) {
       ...(queue.rate_limit && { "Rate limit": rateLimit(queue) }),
       ...(max_length && { "Max. length": format.count(max_length) }),
       ...(expire_after && { "Expire after": format.seconds(expire_after) }),
+      ...(queue.keep_runs && { "Keep runs": format.seconds(queue.keep_runs) }),
       "Dead-letter queue": dead ? queueLink(dead) : format.NONE,
     }),
     ...(topics.length > 0 ? [paragraph(badge("consumer group", "info"),
@@ -217,7 +156,8 @@ function queueButtons(context, latest, state) {
   const pause = button(paused ? "Resume" : "Pause", () => actions.setPaused(context, key, !paused));
   const purge = button("Purge", () => actions.purgeQueue(context, key), "danger");
   // Above some of the jobs, Purge would seem to mean only those.
-  const isSelection = state === "dead" || context.params.text || context.params.order_key;
+  const { text, order_key } = context.params;
+  const isSelection = state === "dead" || state === "runs" || text || order_key;
   return [
     button("New job", () => actions.addJob(context, key), "primary"),
     button("Settings", () => actions.editSettings(context, latest())),
@@ -230,9 +170,10 @@ function queueButtons(context, latest, state) {
 export function queueView(context, key) {
   const { order_key: orderKey } = context.params;
   const text = orderKey ? undefined : context.params.text;
-  const states = orderKey ? ["dead"] : Object.keys(TABS);
+  const states = orderKey ? ["dead"] : [...Object.keys(TABS), "runs"];
   const state = states.find((name) => name === context.params.state) ?? "ready";
   const tab = TABS[state];
+  const isPast = state === "runs";
   /** The jobs of an order key are in one list, whatever their states. */
   const isMixed = Boolean(orderKey) && state !== "dead";
   const heading = new Heading(code(key), [link(address("queues"), "Queues")]);
@@ -245,7 +186,9 @@ export function queueView(context, key) {
   /** @type {string[]} */
   let chosen = [];
   const charts = new QueueCharts();
-  const search = text ? new JobSearch(context, text) : null;
+  const search = text ? new JobSearch(text, isPast ? "run" : "job") : null;
+  /** @type {Runs & {isCostly?: boolean}} as they were last seen, in their tab */
+  let runs = { data: [] };
   /** @type {import("./schedules.js").Schedules} */
   let schedules = { rows: [], hasMore: false };
 
@@ -258,8 +201,11 @@ export function queueView(context, key) {
     }
   }
 
-  /** @param {string | undefined} after */
-  async function load(after) {
+  /**
+   * @template Page
+   * @param {() => Promise<Page>} loadPage
+   */
+  async function load(loadPage) {
     const found = await actions.findQueue(context, key);
     if (!found) {
       heading.offer();
@@ -269,19 +215,37 @@ export function queueView(context, key) {
     }
     queue = found;
     charts.note(queue);
-    const page = await loadJobs(after);
+    const page = await loadPage();
     await updateSchedules();
     return page;
   }
 
   /** @param {string | undefined} after */
-  function loadJobs(after) {
+  async function loadJobs(after) {
     if (state === "dead" && !queue.dead_length) return { data: [] };
     const query = { key: holder(), state: state === "dead" ? "ready" : state, after };
-    if (search) return search.run(query, tab.count(queue));
+    if (search) {
+      return search.run((page) => context.client.json("/queue/items", {
+        query: { ...query, ...page, max_bytes: SEARCHED_BYTES }, signal: context.signal,
+      }), after, tab.count(queue));
+    }
     const page = { ...query, limit: PAGE_ROWS, max_bytes: PREVIEWED_BYTES };
     return orderKey ? loadJobsOfKey(context, { ...page, state: undefined, order_key: orderKey })
       : context.client.get("/queue/items", page);
+  }
+
+  /** @param {string | undefined} after */
+  async function loadPast(after) {
+    if (!keepsRuns(context, queue)) return (runs = { data: [] });
+    if (search) {
+      const read = async (/** @type {import("./client.js").Query} */ page) =>
+        (runs = await loadRuns(context, { key, ...page }));
+      const found = await search.run(read, after);
+      return (runs = { ...found, oldest: runs.oldest });
+    }
+    const page = await loadRuns(context, { key, after });
+    const characters = page.data.reduce((sum, { value = "" }) => sum + value.length, 0);
+    return (runs = { ...page, isCostly: characters > PAGE_ROWS * PREVIEWED_BYTES });
   }
 
   /** @param {typeof actions.retryJobs} action @param {string[]} ids */
@@ -378,28 +342,59 @@ export function queueView(context, key) {
 
   function above() {
     heading.offer(...queueButtons(context, () => queue, state),
-      ...(text ? [button("Refresh", () => refresh(context))] : []));
+      ...(text || runs.isCostly ? [button("Refresh", () => refresh(context))] : []));
     update(tabs,
       ...(orderKey ? orderKeyTabs(queue, state, orderKey) : tabLinks(queue, state, text)));
     finder.hidden = isUpgrading(context);
     const summary = search?.summary ? [paragraph(muted(search.summary))] : [];
+    const notes = isPast ? [runsNote(context, queue, runs.oldest), ...taskNotes(runs.data)] : [];
     const details = html("div", { class: "stack details" },
       charts.draw(), ...settings(queue), ...scheduleCards(schedules));
-    return [...overview(context, queue), details, bar, ...summary];
+    return [...overview(context, queue), details, bar, ...summary, ...notes];
   }
 
-  const nothing = text ? "No job of this tab has this text in its id, value or error."
+  const nothing = text ? `No ${isPast ? "run" : "job"} of this tab has this text in its id, ` +
+      `value or error.${isPast ? "" : " For jobs that have ended, see Past runs."}`
     : orderKey ? "No job of this tab has this order key."
+    : isPast ? "No past runs."
     : state === "dead" ? "No dead letters." : `No jobs are ${state}.`;
-  const identify = (/** @type {Job} */ { job }) => job;
-  /** @type {List<Job>} */
-  const list = new List(context, { load, identify, columns, nothing, above, actions: listButtons });
+  /** @type {List<Job> | List<Run>} */
+  const list = isPast
+    ? new List(context, {
+      load: (after) => load(() => loadPast(after)),
+      identify: identifyRun,
+      columns: (/** @type {Run[]} */ rows) => runColumns(context, queue, rows),
+      nothing,
+      above,
+    })
+    : new List(context, {
+      load: (after) => load(() => loadJobs(after)),
+      identify: (/** @type {Job} */ { job }) => job,
+      columns,
+      nothing,
+      above,
+      actions: listButtons,
+    });
   return [heading.element, ...(search ? [search.element] : []), ...list.elements];
 }
 
 /** @param {Record<string, string>} headers */
 const headersCard = (headers) => card("Headers", table(Object.entries(headers),
   [["Name", ([name]) => code(name), "wide"], ["Text", ([, text]) => code(text), "wide"]]));
+
+/**
+ * Returns the card with the cache entry in which a worker has stored a job's result, if any.
+ * @param {Context} context @param {string} key @param {string} id
+ */
+async function loadResult({ client, signal }, key, id) {
+  try {
+    const { data, encoding } = await client.get("/cache/get", { key: `${key}/result/${id}` });
+    return viewer("Result", `${id}.result`, contentOf({ value: data, encoding }), signal);
+  } catch (error) {
+    if (isFinal(error)) return undefined; // It is missing, or its key would be too long.
+    throw error;
+  }
+}
 
 /** @param {Context} context @param {string} key @param {string} id */
 export function jobView(context, key, id) {
@@ -412,6 +407,23 @@ export function jobView(context, key, id) {
   let headerCards = [];
   /** @type {string | undefined} */
   let name;
+  /** @type {Node | undefined} stands for the value of a large job that has left its queue */
+  let previewCard;
+  /** @type {Node | undefined} */
+  let resultCard;
+
+  /** @param {Partial<Job> & {preview?: string}} item the job, or one of its runs */
+  function noteValue(item) {
+    const { value, preview, encoding, headers } = item;
+    if (value !== undefined) {
+      valueCard = viewer("Value", id, contentOf({ value, encoding }), context.signal);
+      headerCards = headers ? [headersCard(headers)] : [];
+      name = nameOf(membersOf(item));
+    } else if (preview !== undefined) {
+      previewCard ??= viewer("Beginning of the value", `${id}.preview`,
+        contentOf({ value: preview, encoding }), context.signal);
+    }
+  }
 
   async function load() {
     const queue = await actions.findQueue(context, key);
@@ -422,29 +434,60 @@ export function jobView(context, key, id) {
         if (!hasStatus(error, 400)) throw error;
         throw new Error("No job can have this id. Check that you have copied all of it.");
       });
-    if (job?.value !== undefined) {
-      valueCard = viewer("Value", id, contentOf({ ...job, value: job.value }), context.signal);
-      headerCards = job.headers ? [headersCard(job.headers)] : [];
-      name = nameOf(membersOf(job));
-    }
-    return { queue, job };
+    const runs = await loadRunsOfJob(context, queue, id, job?.from);
+    for (const item of [job ?? {}, ...runs.data]) if (!valueCard) noteValue(item);
+    if (!job) resultCard ??= await loadResult(context, key, id);
+    return { queue, job, runs };
   }
 
-  /** @param {{queue: Queue, job?: Job}} found */
-  function draw({ queue, job }) {
+  /** @param {Queue} queue @param {Runs & {key: string}} runs */
+  function drawDeparted(queue, runs) {
+    /** @type {(Run | undefined)[]} */
+    const [last] = runs.data;
+    const open = (/** @type {string} */ job) =>
+      context.signal.aborted || go(address("queues", { key, job }));
+    heading.offer(...(last && mayRunAgain(context, queue, last)
+      ? [button("Run again", () => runAgain(context, key, last, open), "primary")] : []));
+    const there = address("queues", { key: queue.dead, job: id });
+    const mayBeDead = queue.dead && (!last || ["dead", "expired", "moved"].includes(last.outcome));
+    const pointers = mayBeDead ? [link(there, "Look in the dead letters.")] : [];
+    const results = resultCard ? [resultCard] : [];
+    const note = runsNote(context, queue, runs.oldest);
+    if (!last) {
+      return [empty("This job is not in this queue. It may be done, moved or removed. ",
+        ...pointers), note, ...results];
+    }
+    return [
+      ...(name ? [html("h2", { class: "name" }, code(name))] : []),
+      hint("This job is no longer in this queue. ", ...pointers),
+      tiles({
+        "Last outcome": outcomeOf(last),
+        "Ended": `${format.span(last.ended_ago)} ago`,
+        ...(last.order_key &&
+          { "Order key": orderKeyLink(context, { key, order_key: last.order_key }) }),
+        ...(last.priority && { Priority: format.count(last.priority) }),
+        "Age": format.span(last.age),
+        "Size": format.several(last.bytes, "byte"),
+      }),
+      runsCard(context, id, runs),
+      ...results,
+      ...[valueCard ?? previewCard ?? []].flat(),
+      ...headerCards,
+      note,
+    ];
+  }
+
+  /** @param {{queue: Queue, job?: Job, runs: Runs & {key: string}}} found */
+  function draw({ queue, job, runs }) {
+    if (!job || !valueCard) return drawDeparted(queue, runs);
     const retry = () => actions.retryJobs(context, jobs, leave);
-    heading.offer(...(job && actions.mayChange(context, queue) ? [
+    heading.offer(...(actions.mayChange(context, queue) ? [
       ...(job.from ? [button("Retry", retry, "primary")] : []),
       ...(job.state === "delayed" && hasLevel(context, PRIORITIES_LEVEL)
         ? [button("Run now", () => actions.runNow(context, jobs), "primary")] : []),
       button("Move", () => actions.moveJobs(context, jobs, leave)),
       button("Remove", () => actions.removeJobs(context, jobs, leave), "danger"),
     ] : []));
-    if (!job || !valueCard) {
-      const there = address("queues", { key: queue.dead, job: id });
-      return [empty("This job is not in this queue. It may be done, moved or removed. ",
-        ...(queue.dead ? [link(there, "Look in the dead letters.")] : []))];
-    }
     const due = TABS[job.state ?? "ready"].due;
     return [
       ...(name ? [html("h2", { class: "name" }, code(name))] : []),
@@ -464,6 +507,7 @@ export function jobView(context, key, id) {
         ...(job.from && { "Dead letter from": queueLink(job.from) }),
       }),
       ...(job.error ? [card("Error", wholeError(job.error))] : []),
+      ...(runs.data.length > 0 ? [runsCard(context, id, runs)] : []),
       valueCard,
       ...headerCards,
     ];

@@ -12,7 +12,7 @@ import { address, go } from "./route.js";
 import { replacementWarning } from "./topics.js";
 import {
   BOUNDS_LEVEL, hasLevel, HEADERS_LEVEL, isUpgrading, NO_DEAD_LEVEL, nullIfLimited, ORDER_LEVEL,
-  PRIORITIES_LEVEL, RATES_LEVEL,
+  PRIORITIES_LEVEL, RATES_LEVEL, RUNS_LEVEL,
 } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
@@ -27,7 +27,7 @@ import {
  *   expire_after?: number, discarded?: number, pushed?: number, completed?: number,
  *   failed?: number, last_completed?: number, run_seconds?: number, timed_runs?: number,
  *   waiting?: number, rate_limit?: number, rate_per?: number, pause_for?: number,
- *   resumes_in?: number}} Queue
+ *   resumes_in?: number, keep_runs?: number}} Queue
  */
 
 /**
@@ -78,6 +78,7 @@ function settingsFields(context, queue) {
     per: input(typed(queue.rate_per, format.TIME_UNITS)),
     length: input(typed(queue.max_length), { inputmode: "numeric" }),
     expiry: input(typed(queue.expire_after, format.TIME_UNITS)),
+    runs: input(typed(queue.keep_runs, format.TIME_UNITS)),
     dead: input(dead, dead && !mayRemoveDead ? { required: "" } : {}),
     topics: html("textarea", { rows: "3", class: "short", ...VERBATIM }, topics.join("\n")),
     byTopic: checkbox(order_by_topic ? { checked: "" } : {}),
@@ -99,6 +100,9 @@ function settingsFields(context, queue) {
       field("Dead-letter queue", fields.dead, "Jobs move there after their last attempt, or " +
         "when a consumer fails them for good." +
         (dead && mayRemoveDead ? " Empty: none, and no limit of attempts." : "")),
+      ...(hasLevel(context, RUNS_LEVEL) ? [field("Keep runs", fields.runs,
+        "How long past runs and their values stay readable, such as 7d; at most 31d. " +
+        (queue.keep_runs ? "Empty: delete them all, and keep none." : "Empty: keep none."))] : []),
       ...(maySubscribe ? [field("Topics", fields.topics, "One on each line, such as orders.new " +
         "or orders.*. Each later event of them becomes a job. Empty: none.")] : []),
       ...(maySubscribe && mayOrder ? [option(fields.byTopic, "Order by topic")] : []),
@@ -111,6 +115,7 @@ function settingsFields(context, queue) {
       ...readRateLimit(fields.rate, fields.per),
       ...(isChanged(fields.length) && { max_length: countIn(fields.length) ?? 0 }),
       ...(isChanged(fields.expiry) && { expire_after: secondsIn(fields.expiry) ?? 0 }),
+      ...(isChanged(fields.runs) && { keep_runs: secondsIn(fields.runs) ?? 0 }),
       ...(fields.byTopic.checked !== order_by_topic && { order_by_topic: !order_by_topic }),
       // The server takes `max_attempts` only with `dead`.
       ...((isChanged(fields.attempts) || isChanged(fields.dead)) &&
@@ -175,7 +180,7 @@ export function purgeQueue(context, key) {
   ask(context, {
     title: "Purge this queue?",
     body: [paragraph("This removes all jobs of ", code(key),
-      ", in any state. The queue and its settings stay. It cannot be undone.")],
+      ", in any state. The queue, its settings and any past runs stay. It cannot be undone.")],
     verb: "Purge",
     destroys: true,
     run: ({ write }) => write("/queue/purge", { key }).then(() => "Purged."),

@@ -70,8 +70,11 @@ export const HEADERS_LEVEL = 8;
 /** From this level on, a new tenant can get its limits with its first key. */
 export const NEW_LIMITS_LEVEL = 7;
 
-/** The level that brings rate limits and batches. It is the highest that the console asks for. */
+/** The level that brings rate limits and batches. */
 export const RATES_LEVEL = 10;
+
+/** The level that brings past runs. It is the highest that the console asks for. */
+export const RUNS_LEVEL = 11;
 
 /** @param {Pick<Session, "cluster">} session @param {number} level */
 export const hasLevel = ({ cluster }, level) => (cluster.level ?? 0) >= level;

@@ -28,3 +28,23 @@ def test_below_level_3_it_offers_what_works_and_says_why(make_old, chromium):
     console.wait_text("The cluster is at level 2.", ".hint")
     assert console.buttons() == ["New job", "Settings", "Delete queue"]
     assert chromium.faults == []
+
+
+def test_below_level_11_it_explains_past_runs_and_saves_settings(make_old, chromium):
+    upgrade = make_old(new=1, level=10)
+    token = upgrade.cluster.create_key("console")
+    with closing(upgrade.nodes[0].client(token)) as client:
+        expect(client.queue_new("q"), 200)
+        job = expect(client.push("q", "old"), 200).json["job"]
+        console = Console(chromium, upgrade.nodes[0])
+        console.sign_in(token)
+        console.visit("queues", key="q", job=job)
+        console.wait_text("old", "pre")
+        console.visit("queues", key="q", state="runs")
+        console.wait_text("Past runs need level 11, and the cluster is at level 10.", ".hint")
+        console.click("Settings")
+        console.fill("Lease", "45s")
+        assert "Keep runs" not in console.texts("dialog label")
+        console.confirm("Save", "Saved.")
+        assert client.get_path("/queue/list").data[0]["lease"] == 45
+    assert chromium.faults == []

@@ -1,0 +1,82 @@
+// job_cells.js - the name, the value and the error of a job, as tables show them.
+
+import { preview } from "./content.js";
+import { show } from "./dialog.js";
+import { badge, button, code, html } from "./dom.js";
+import * as format from "./format.js";
+import { jsonFault } from "./json.js";
+
+/** @typedef {import("./view.js").Context} Context */
+/** @typedef {Partial<import("./jobs.js").Job>} Job */
+
+const ERROR_CHARACTERS = 120;
+const NAMING_MEMBERS = ["task", "topic"];
+const FIRST_MEMBER = /^\{"\w+": ?"([^"]*)",/;
+const NAME_CHARACTERS = 120;
+const KEY_CHARACTERS = 40;
+const FAN_OUT_PART = /\/parts\/[0-9a-f]{32}\/(\d{3})$/; // its order key, which the libraries make
+const PARSED_CHARACTERS = 64 * 1024;
+
+/**
+ * A name in a row of jobs, which a long one would make many lines high.
+ * @param {string} name
+ */
+export function shortName(name) {
+  const part = FAN_OUT_PART.exec(name);
+  return part ? `part ${Number(part[1])}` : format.clip(name, KEY_CHARACTERS);
+}
+
+/** @param {Job} job @returns {Record<string, any>} empty unless its value is a JSON object */
+export function membersOf({ value = "", encoding }) {
+  const mayBeObject = !encoding && value.length <= PARSED_CHARACTERS && /^\s*\{/.test(value);
+  return mayBeObject && !jsonFault(value) ? JSON.parse(value) : {};
+}
+
+/**
+ * Returns what a job is about: frameworks put that into a member of a JSON value.
+ * @param {Record<string, any>} members
+ */
+export function nameOf(members) {
+  const name = NAMING_MEMBERS.map((member) => members[member])
+    .find((found) => found && typeof found === "string");
+  return name && format.clip(name, NAME_CHARACTERS);
+}
+
+/** @param {string} error */
+export const wholeError = (error) => html("pre", { class: "error" }, error);
+
+/**
+ * A command's stderr ends with its message. A library's error begins with it, and ends with the
+ * indented frames of a stack. Go indents only every second line, and may be cut off in between.
+ * @param {Context} context @param {Job} job
+ */
+export function errorCell(context, { job, error }) {
+  if (!error) return format.NONE;
+  const lines = error.trim().split(/\r?\n/);
+  const last = lines[lines.length - 1];
+  const endsWithStack = /^[ \t]/.test(last) || /^\t.*\.go:\d+$/.test(lines[lines.length - 2] ?? "");
+  const message = endsWithStack ? lines[0] : last;
+  const open = () => show(context, `Error of ${job}`, [wholeError(error)]);
+  const made = button(format.visible(format.clip(message, ERROR_CHARACTERS)), open, "key error");
+  made.title = error;
+  return made;
+}
+
+/**
+ * The name of a job if it has one, and its value without a beginning that would repeat the name.
+ * For a task of Celery, its arguments stand for the value.
+ * @param {Job} job
+ */
+export function valueCell(job) {
+  if (job.headers?.["insi-parts"]) {
+    return html("span", {}, badge("final job of a fan-out", "info"), " ", preview(job));
+  }
+  const members = membersOf(job);
+  const name = nameOf(members);
+  if (!name) return preview(job);
+  const { argsrepr, kwargsrepr } = members.headers ?? {};
+  const parts = [argsrepr, kwargsrepr].filter((part) => typeof part === "string" && part !== "{}");
+  const value = parts.join(" ") ||
+    job.value?.replace(FIRST_MEMBER, (whole, text) => (text === name ? "…" : whole));
+  return html("span", {}, html("strong", { class: "name" }, code(name)), " ", preview({ value }));
+}
