@@ -61,7 +61,7 @@ void run_write(uint8_t *out, const struct run *run)
     }
 }
 
-static int run_read(uint64_t number, const MDB_val *stored, struct run *out)
+int run_read(uint64_t number, const MDB_val *stored, struct run *out)
 {
     struct slice *const texts[RUN_MEASURED_TEXTS] = {&out->consumer, &out->error, &out->order_key,
                                                      &out->headers};
@@ -79,7 +79,7 @@ static int run_read(uint64_t number, const MDB_val *stored, struct run *out)
                         .ended_ms = bytes_get_u64(head + 11),
                         .since_ms = bytes_get_u64(head + 19),
                         .pushed_ms = bytes_get_u64(head + 27)};
-    if ((out->outcome > DEPARTURE_CANCELLED && out->outcome != RUN_FAILED) ||
+    if ((out->outcome > DEPARTURE_CANCELLED && out->outcome != RUN_FAILED) || head[1] > 1 ||
         !job_id_next(&rest, &out->job))
         return E_CORRUPT;
     for (size_t i = 0; i < RUN_MEASURED_TEXTS; i++) {

@@ -58,5 +58,6 @@ MDB_val run_key(uint8_t bytes[RUN_KEY_BYTES], uint64_t ledger, const struct job_
                 uint64_t number);
 size_t run_len(const struct run *run);
 void run_write(uint8_t *out, const struct run *run);
+int run_read(uint64_t number, const MDB_val *stored, struct run *out);
 
 #endif

@@ -1,4 +1,4 @@
-/* shm.c - the records of items, queues and batches, and LMDB's pages. */
+/* shm.c - the records of items, queues, batches and runs, and LMDB's pages. */
 #include <stdlib.h>
 
 #include "base/bytes.h"
@@ -7,6 +7,7 @@
 #include "shm/queue_batches.h"
 #include "shm/queue_items.h"
 #include "shm/queue_records.h"
+#include "shm/queue_runs.h"
 #include "shm/volatile.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -128,6 +129,30 @@ static void give_batches(void (*add)(struct slice seed))
     add(slice_of(record, batch_record(record, &batch)));
     batch_failure_write(record, &failure);
     add(slice_of(record, batch_failure_len(&failure)));
+}
+
+static void try_run(struct slice input)
+{
+    struct run run;
+    if (run_read(1, &(MDB_val){input.len, (void *)input.data}, &run) != 0)
+        return;
+    uint8_t *record = mem_alloc(input.len);
+    CHECK(run_len(&run) == input.len);
+    run_write(record, &run);
+    CHECK(slice_equal(input, slice_of(record, input.len)));
+    free(record);
+}
+
+static void give_runs(void (*add)(struct slice seed))
+{
+    const struct run run = {.outcome = RUN_FAILED,
+                            .job = {1, 300, 70000, 4},
+                            .consumer = slice_text("web1"),
+                            .error = slice_text("why"),
+                            .value = slice_text("value")};
+    uint8_t record[128];
+    run_write(record, &run);
+    add(slice_of(record, run_len(&run)));
 }
 
 static struct slice found;
@@ -272,5 +297,6 @@ const struct fuzz_target fuzz_targets[] = {
     {"item", try_item, give_items},
     {"queue", try_queue, give_queues},
     {"batch", try_batch, give_batches},
+    {"run", try_run, give_runs},
     {"origin-unique", try_origin_and_unique, give_origins_and_uniques},
     {NULL, NULL, NULL}};

@@ -73,9 +73,9 @@ static struct ledgers_key ledgers_key(enum ledgers_kind kind, const struct ledge
 static int ledgers_read(const struct cacheq *cacheq, MDB_txn *txn, struct ledgers_key key,
                         uint8_t *out, size_t len)
 {
-    MDB_val stored;
+    MDB_val where = {key.len, key.bytes}, stored;
 
-    int found = mdb_get(txn, cacheq->ledgers, &(MDB_val){key.len, key.bytes}, &stored);
+    int found = mdb_get(txn, cacheq->ledgers, &where, &stored);
     if (found != 0)
         return found == MDB_NOTFOUND ? 0 : map_error_unless_done("get", found);
     if (stored.mv_size != len)
@@ -182,15 +182,15 @@ static int ledgers_move(const struct cacheq *cacheq, MDB_txn *txn, enum ledgers_
                         const struct ledger *old, const struct ledger *changed)
 {
     struct ledgers_key from = ledgers_key(kind, old), to = ledgers_key(kind, changed);
-    int error = 0;
+    MDB_val old_key = {from.len, from.bytes}, new_key = {to.len, to.bytes};
+    MDB_val nothing = {0, NULL};
 
     if (old->bytes > 0 && changed->bytes > 0 && memcmp(from.bytes, to.bytes, to.len) == 0)
         return 0;
-    if (old->bytes > 0)
-        error = map_delete(txn, cacheq->ledgers, &(MDB_val){from.len, from.bytes});
+    int error = old->bytes > 0 ? map_delete(txn, cacheq->ledgers, &old_key) : 0;
     if (error != 0 || changed->bytes == 0)
         return error;
-    return map_put(txn, cacheq->ledgers, &(MDB_val){to.len, to.bytes}, &(MDB_val){0, to.bytes}, 0);
+    return map_put(txn, cacheq->ledgers, &new_key, &nothing, 0);
 }
 
 static int ledgers_update_sums(struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope,

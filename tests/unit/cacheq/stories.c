@@ -24,7 +24,8 @@ struct model_job {
     struct model_queue *queue, *origin; /* NULL: none */
     struct job_id id;
     uint64_t pushed_ms;
-    size_t bytes, headers_len, order_key_len;
+    size_t bytes, order_key_len;
+    uint64_t payload_hash;
     int64_t priority;
     bool is_part, is_listed;
     uint32_t listed_attempts;
@@ -88,6 +89,11 @@ static struct model_job *job_of(struct slice value)
     return &model.jobs[promises_job_number(value)];
 }
 
+static uint64_t hash_payload(struct slice value, struct slice headers)
+{
+    return hash_crc64(hash_crc64(0, value.data, value.len), headers.data, headers.len);
+}
+
 static bool names_lease(const struct command *call, const struct model_job *job)
 {
     return call->leases.len > 0 && job->lease.id.queue != 0 &&
@@ -124,7 +130,7 @@ static void note_push(const struct command *push, struct slice detail)
     *job = (struct model_job){queue_named(push, push->key),
                               .pushed_ms = now_ms,
                               .bytes = push->value.len,
-                              .headers_len = push->headers.len,
+                              .payload_hash = hash_payload(push->value, push->headers),
                               .order_key_len = push->order_key.len,
                               .priority = push->priority,
                               .is_part = push->batch.len > 0};
@@ -245,8 +251,9 @@ static struct model_queue *judge_departure(struct model_job *job, const struct c
         return NULL;
     case DEPARTURE_DEAD:
         EXPECT(!job->is_running && (job->failed_index == last_index || is_nack_of(call, job)));
-        EXPECT(run->error.len == 0 || slice_equal(run->error, call->error) ||
-               slice_equal(run->error, slice_text("lease ended")) || call->error.len == 0);
+        EXPECT(run->error.len == 0 || !is_nack_of(call, job) || call->error.len == 0 ||
+               slice_equal(run->error, call->error));
+        EXPECT(is_nack_of(call, job) || slice_equal(run->error, slice_text("lease ended")));
         judge_attempt(job, run);
         job->origin = job->queue;
         return job->queue->dead;
@@ -277,7 +284,8 @@ static void judge_run(const struct command *call, struct model_queue *queue, con
     EXPECT(job->queue == queue && job_id_equal(&run->job, &job->id));
     EXPECT(run->ended_ms == now_ms && run->pushed_ms == job->pushed_ms);
     EXPECT(!run->is_preview && run->bytes == job->bytes && run->value.len == job->bytes);
-    EXPECT(run->headers.len == job->headers_len && run->order_key.len == job->order_key_len);
+    EXPECT(hash_payload(run->value, run->headers) == job->payload_hash &&
+           run->order_key.len == job->order_key_len);
     EXPECT(run->priority == job->priority);
     EXPECT(run->error.len == 0 || run->outcome == RUN_FAILED || run->outcome == DEPARTURE_DEAD);
     queue->last_number = run->number;

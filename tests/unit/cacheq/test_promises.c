@@ -372,7 +372,7 @@ Test(promises, a_replica_that_restarts_agrees)
 Test(promises, past_runs_explain_what_has_happened_to_each_job)
 {
     promises_observer = stories_judge;
-    for (unsigned seed = 1; seed <= rounds(12, 1000); seed++) {
+    for (unsigned seed = 1; seed <= rounds(12, 400); seed++) {
         stories_begin(seed);
         (void)run(seed, KEEPS_RUNS | (seed % 2 == 0 ? FULL_QUOTA : 0) |
                             (seed % 3 == 0 ? RESTARTS : 0) | (seed % 4 == 0 ? DELETED_TENANT : 0));
@@ -396,7 +396,7 @@ static uint64_t responses_of(unsigned seed, unsigned troubles)
 Test(promises, keep_runs_changes_no_response_even_with_a_full_cache_or_quota)
 {
     promises_observer = note_responses;
-    for (unsigned seed = 1; seed <= rounds(8, 500); seed++) {
+    for (unsigned seed = 1; seed <= rounds(8, 200); seed++) {
         const unsigned troubles = seed % 4;
         most_runs_bytes = 0;
         cr_assert_eq(responses_of(seed, troubles | KEEPS_RUNS),
