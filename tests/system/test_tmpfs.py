@@ -12,6 +12,7 @@ from harness.client import expect
 from harness.log import wait_for_any
 from harness.publisher import publish_all
 from harness.restoring import back_up
+from harness.runs import drain, kept_bytes, push_all
 from harness.wait import until
 
 TMPFS_MIB = 64  # what containers have
@@ -229,6 +230,25 @@ def test_results_of_transactions_do_not_overfill_the_tmpfs(on_tmpfs):
     assert status([{"call": "/cache/delete", "key": "k"}], "small") == 200
     assert node.log.lacks("apply_held")
     client.close()
+
+
+@pytest.mark.parametrize("size", [1000, pytest.param(200, marks=pytest.mark.extra)])
+def test_a_full_cache_and_a_full_share_of_runs_fit_a_container(on_tmpfs, size):
+    cluster, _ = on_tmpfs([TMPFS_MIB])
+    node, client, root = cluster.nodes[0], cluster.tenant("tenant"), cluster.nodes[0].root()
+    publish_all(node, client.token, "t", ["x" * 20_000] * 1000)  # events take all of their part
+    expect(client.queue_new("q", keep_runs=3600), 200)
+    drained = []
+    for _ in range(2):  # the second turn fills the cache beside a full share
+        while (answer := push_all(client, "q", ["v" * size] * 200)).status == 200:
+            pass
+        expect(answer, 507, "STORAGE_FULL")
+        drained.append(drain(client, "q"))
+    assert drained[0] == drained[1]
+    assert 0.99 < kept_bytes(root) / (metrics.read(root).get("cache_limit_bytes") / 8) <= 1
+    assert node.log.lacks("map_moved_to_disk") and node.log.lacks("apply_held")
+    client.close()
+    root.close()
 
 
 def check_without_a_size(node, gauge):
