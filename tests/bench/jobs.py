@@ -6,6 +6,7 @@
     headers   jobs with a traceparent, and without; with --against, beside the other build's
     priority  pops of urgent jobs, above few and many jobs of a lower priority
     order     jobs with order keys; pops beside many blocked jobs, and their purge
+    runs      what keep_runs costs a job, a page and other tenants; --against: a job without it
     batchget  /batchget of 100 keys, next to 100 GETs
     prefix    deleting many keys by their prefix
 
@@ -31,7 +32,7 @@ from transactions import CONNECTIONS, add_comparison, take_turns
 
 from bench import TURNS, Load, Table, add_against, finish, load
 from bench import fill as fill_for_wrk
-from harness import binaries
+from harness import binaries, processes, runs
 from harness.client import Answer, Client, expect
 from harness.cluster import Cluster
 from harness.quotas import ITEM, use
@@ -46,13 +47,15 @@ PAGE = 100
 SAMPLES = 100
 BESIDE_SECONDS = 3
 DAY = 86_400
+RUN_VALUE = "x" * 200
+SHARE = 88_000  # runs with that value that fit by default
 STATES = ("ready", "leased", "delayed")
 SETTINGS = {"cache": {"maxBytes": "4GiB"}, "raft": {"snapshotLogSize": "16GiB"}}
 
 
 @contextlib.contextmanager
-def serving(insid: str = binaries.INSID) -> Iterator[Cluster]:
-    cluster = Cluster(insid=insid, **SETTINGS)
+def serving(insid: str = binaries.INSID, **settings: dict[str, str]) -> Iterator[Cluster]:
+    cluster = Cluster(insid=insid, **SETTINGS | settings)
     try:
         yield cluster.start()
     finally:
@@ -297,6 +300,95 @@ def measure_order(table: Table, options: argparse.Namespace) -> None:
         measure_purge(table, large, queues[1])
 
 
+def cpu_us(queue: Queue, work: Callable[[], object]) -> float:
+    """The processor time of the whole node, which other load on the machine changes little."""
+    pids = list(processes.tree(queue.node.process.pid))
+    before = sum(map(processes.exact_cpu_seconds, pids))
+    work()
+    return (sum(map(processes.exact_cpu_seconds, pids)) - before) * 1e6
+
+
+def complete(queue: Queue, count: int) -> None:
+    for _ in range(count // BATCH):
+        expect(runs.push_all(queue.client, QUEUE, [RUN_VALUE] * BATCH), 200)
+        runs.drain(queue.client, QUEUE)
+
+
+def job_us(queue: Queue) -> float:
+    """Pushes and acks are single calls in pipelines, as the libraries send them."""
+
+    def send(verb: str, bodies: list[dict[str, str]]) -> None:
+        calls = [{"call": f"/queue/{verb}", "body": {"key": QUEUE} | body} for body in bodies]
+        results = expect(queue.client.post("/pipeline", {"do": calls}), 200).json["results"]
+        assert {result["status"] for result in results} == {200}, results[0]
+
+    def work() -> None:
+        send("push", [{"value": RUN_VALUE}] * PAGE)
+        jobs = expect(queue.client.pop(QUEUE, count=PAGE), 200).json["items"]
+        send("ack", [{"id": job["id"]} for job in jobs])
+
+    return cpu_us(queue, work) / PAGE
+
+
+def measure_run_pages(table: Table, few: Queue, many: Queue) -> None:
+    def page_us(queue: Queue, **query: str) -> float:
+        return cpu_us(queue, lambda: expect(runs.page(queue.client, QUEUE, **query), 200))
+
+    jobs = {queue: runs.runs(queue.client, QUEUE) for queue in (few, many)}
+    middle = {queue: {"job": found[len(found) // 2]["job"]} for queue, found in jobs.items()}
+    for what, query in ((f"a page of {PAGE}", {few: {}, many: {}}), ("one job's", middle)):
+        turns = [[page_us(queue, **query[queue]) for queue in jobs] for _ in range(SAMPLES)]
+        base, taken = zip(*turns, strict=True)
+        table.add(f"{what}, of {len(jobs[few]):,} runs", statistics.median(base), "us")
+        add_comparison(table, f"of {len(jobs[many]):,}", taken, base, "us", target_ratio="<= 1.1")
+
+
+def measure_run_bursts(table: Table, cluster: Cluster, queue: Queue, what: str) -> None:
+    """The runs of the large jobs evict small ones."""
+    ids = []
+    for _ in range(BATCH // PAGE):
+        expect(runs.push_all(queue.client, QUEUE, ["x" * 16_000] * PAGE), 200)
+        ids += [item["id"] for item in queue.client.pop(QUEUE, count=PAGE).json["items"]]
+    ack = f"an ack of {BATCH:,} large jobs {what}"
+    with beside(table, f"beside {ack}", cluster):
+        time.sleep(0.2)  # they have connected
+        taken = cpu_us(queue, lambda: expect(queue.client.ack(QUEUE, ids), 200))
+    table.add(f"processor time of {ack}", taken / 1000, "ms")
+
+
+def measure_runs(table: Table, options: argparse.Namespace) -> None:
+    with contextlib.ExitStack() as stack:
+
+        def start(insid: str = binaries.INSID) -> Cluster:
+            return stack.enter_context(serving(insid, cache={"maxBytes": "256MiB"}))
+
+        others = [Queue(start(options.against), lease=DAY)] if options.against else []
+        plain = Queue(plain_cluster := start(), lease=DAY)
+        full = Queue(full_cluster := start(), lease=DAY, keep_runs=DAY)
+        queues = [*others, plain, full]
+        for queue in queues:
+            complete(queue, SHARE + 10 * BATCH)
+        turns = [[job_us(queue) for queue in queues] for _ in range(options.turns * SAMPLES)]
+        *bases, without, kept = zip(*turns, strict=True)
+        what = "processor time of push, pop and ack"
+        for base in bases:
+            table.add(f"{what}, the other build", statistics.median(base), "us")
+            add_comparison(table, "this build", without, base, "us", target_ratio="<= 1.02")
+        table.add(f"{what}, without keep_runs", statistics.median(without), "us")
+        add_comparison(table, "with a full share", kept, without, "us", target_ratio="<= 1.2")
+
+        few = Queue(plain_cluster, lease=DAY, keep_runs=DAY)
+        complete(few, SHARE // 10 + BATCH)
+        measure_run_pages(table, few, full)
+        measure_run_bursts(table, plain_cluster, plain, "without keep_runs")
+        measure_run_bursts(table, full_cluster, full, "with a full share")
+        root = stack.enter_context(contextlib.closing(full.node.root()))
+        with beside(table, "beside the deletion of all runs", full_cluster):
+            time.sleep(0.2)
+            expect(full.client.queue_new(QUEUE, keep_runs=0), 200)
+            until(lambda: runs.kept_bytes(root) == 0, "they are swept", 60, 0.1)
+
+
 def measure_batchget(table: Table, options: argparse.Namespace) -> None:
     """wrk asks, because a Python client would take most of the time of a GET."""
     with serving() as cluster, contextlib.closing(cluster.tenant("bench")) as client:
@@ -334,6 +426,7 @@ PARTS = {
     "headers": measure_headers,
     "priority": measure_priority,
     "order": measure_order,
+    "runs": measure_runs,
     "batchget": measure_batchget,
     "prefix": measure_prefix,
 }
