@@ -190,3 +190,23 @@ Test(batches, a_commit_has_the_changes_of_all_batches_and_a_rollback_none)
     const struct batch_view batch = read_batch();
     cr_assert(batch.open == 1 && batch.succeeded == 1 && batch.state == BATCH_FILLING);
 }
+
+/* Each command follows one of the other tenant, whose batch the worker then has in memory. */
+Test(batches, two_tenants_with_the_same_name_share_no_batch)
+{
+    struct command create = batch_command(COMMAND_BATCH_NEW), push = part_command("v");
+    struct command cancel = batch_command(COMMAND_BATCH_CANCEL);
+    struct command queue = command_for(COMMAND_QUEUE_NEW, "q");
+    create.scope = push.scope = cancel.scope = queue.scope = other_scope;
+    cr_assert_eq(apply(&queue), 0);
+    push_parts(1, "v");
+    cr_assert_eq(apply(&cancel), E_NOT_FOUND);
+    push_parts(1, "v");
+    cr_assert_eq(apply(&create), 0);
+    push_parts(1, "v");
+    cr_assert_eq(apply(&push), 0);
+    push_parts(1, "v");
+    cr_assert_eq(apply(&cancel), 0);
+    const struct batch_view batch = read_batch();
+    cr_assert(batch.open == 4 && batch.state == BATCH_FILLING);
+}
