@@ -512,6 +512,16 @@ def test_unset_fields_of_a_transaction_refuse_nothing(insic, queue):
         assert insic.at(server, "transaction", calls).status == 0
 
 
+def test_a_transaction_keeps_the_bounds_of_a_queue_from_older_servers(insic, queue):
+    call = {"call": "/queue/new", "key": "q"}
+    for field in {"max_length": 5}, {"expire_after": 5}, {"no_dead": True}:
+        with FakeServer(answer(results=[{}]), level=6) as server:
+            run = insic.at(server, "transaction", json.dumps([call | field]))
+        assert run.status == 1 and "UPGRADE_PENDING" in run.error
+        run = insic("transaction", json.dumps([call | field | {"comment": "mine"}]))
+        assert run.status == 0 and "'comment'" in run.error
+
+
 def test_a_consumer_passes_its_job_on_while_the_cache_is_full(insic, make_cluster):
     cluster = make_cluster(cache={"maxBytes": "1MiB"}).start()
     root, api = ["--config", cluster.config_path, "--root"], cluster.nodes[0].root()

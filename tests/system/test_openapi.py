@@ -352,6 +352,37 @@ def test_it_has_the_fields_parameters_and_errors_that_the_reference_shows(operat
             assert name in openapi.choices(schema, "error_type"), call
 
 
+# ---- insic's lists of fields
+
+
+def test_insic_knows_the_level_of_each_field_of_a_transaction(operations, document):
+    levels = dict(re.findall(r"(?m)^([\d.]+) +(\d+) ", (SOURCE / "RELEASES").read_text()))
+    constants = dict(re.findall(r"#define (\w+) (\d+)", (SOURCE / "base/version.h").read_text()))
+    levels.setdefault(document["info"]["version"], constants["INSI_LEVEL"])
+    source = (SOURCE / "insic/commands/transaction.c").read_text()
+    rows = re.findall(r'\{"(/[\w/]+)", "(\w+)", (\w+_LEVEL)', source)
+    hints = {"consumer", "evict", "follow_up"}  # an older cluster may ignore these
+    wanted = {}
+    for path in openapi.transaction_calls(document):
+        operation = operations.get(("POST", path), {})
+        for name in openapi.fields(body(operation)) - hints:
+            parts = [*openapi.parts(openapi.field(body(operation), name))]
+            parts += [operation] if name == "key" else []  # it stands for a new call
+            level = max(int(levels[part.get("x-since", "0.1.0")]) for part in parts)
+            if level >= int(constants["JOBS_FIELDS_LEVEL"]):
+                wanted[path, name] = level
+    assert {(path, name): int(constants[level]) for path, name, level in rows} == wanted
+
+
+def test_insic_copies_each_setting_of_a_queue(operations):
+    (listed,) = openapi.field(success(operations["GET", "/queue/list"]), "data")["anyOf"]
+    shown = openapi.fields(listed["items"])
+    settings = shown & openapi.fields(body(operations["POST", "/queue/new"]))
+    source = (SOURCE / "insic/copy/queue.c").read_text()
+    members = re.search(r"members\[\] = \{(.*?)\}", source, re.DOTALL)[1]
+    assert {"key", "paused", "pause_for", *re.findall(r'"(\w+)"', members)} == settings
+
+
 # ---- x-since
 
 SOURCE_FILE = "procs/gateway/api/openapi.yaml"
