@@ -1,20 +1,12 @@
 // Compiles the library twice: to ES modules in dist, and to CommonJS in dist/cjs.
 //
-// npm runs this as the script `prepare` when it installs from a folder or from git. The tarball
-// is compiled already, and npm would warn of that script, so `prepack` removes it until `postpack`.
+// npm runs this as the script `prepare` when it packs, or installs from a folder or from git.
 import { spawnSync } from "node:child_process";
-import { accessSync, constants, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { resolve } from "node:path";
+import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 
 function compile(...options) {
   const command = ["node_modules/typescript/bin/tsc", "-p", "tsconfig.build.json", ...options];
   if (spawnSync(process.execPath, command, { stdio: "inherit" }).status !== 0) process.exit(1);
-}
-
-// npm skips `postpack` if it cannot write the tarball, so fail before `prepare` is removed.
-if (process.env.npm_lifecycle_event === "prepack") {
-  const { INIT_CWD = ".", npm_config_pack_destination: destination = "." } = process.env;
-  accessSync(resolve(INIT_CWD, destination), constants.W_OK);
 }
 
 rmSync("dist", { recursive: true, force: true });

@@ -71,12 +71,13 @@ def test_each_file_has_its_version_and_a_checksum(dist):
     assert {*checked, "SHA256SUMS"} == {path.name for path in dist.iterdir()}
 
 
-def test_npm_pack_into_a_missing_folder_leaves_the_sources_unchanged(tmp_path):
+def test_a_failed_npm_pack_leaves_the_sources_unchanged(tmp_path):
     library = Path(binaries.SOURCE, "clients/js")
     ignored = shutil.ignore_patterns("node_modules", "dist")
     copy = shutil.copytree(library, tmp_path / "js", ignore=ignored)
     (copy / "node_modules").symlink_to(library / "node_modules")
-    assert "ENOENT" in run("! npm pack --pack-destination missing", copy)
+    (copy / f"insi-{VERSION}.tgz").mkdir()  # so that it fails at its last step
+    assert "EISDIR" in run("! npm pack", copy)
     assert (copy / "package.json").read_text() == (library / "package.json").read_text()
 
 

@@ -214,8 +214,9 @@ def test_the_tarball_installs_elsewhere_and_runs_the_readme(api, variables, chec
     project = tmp_path / "project"
     (checkout / "node_modules").symlink_to(LIBRARY / "node_modules")
     project.mkdir()
+    written = (checkout / "package.json").stat().st_mtime_ns
     run("npm", "pack", "--pack-destination", project, folder=checkout)
-    assert (checkout / "package.json").read_text() == (LIBRARY / "package.json").read_text()
+    assert (checkout / "package.json").stat().st_mtime_ns == written, "a kill would leave the edit"
     shutil.rmtree(checkout)
 
     (project / "package.json").write_text('{"type":"module"}')
