@@ -38,7 +38,7 @@ const (
 	level9 = 9 // it has counters of queues
 
 	level10 = 10 // it has rate limits of queues, and batches
-	level11 = 11 // it lists the open parts of a batch
+	level11 = 11 // it has past runs, and lists the open parts of a batch
 )
 
 var releases = map[int32]string{

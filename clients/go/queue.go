@@ -31,6 +31,7 @@ type queueSettings struct {
 	expireAfter  *time.Duration
 	rateLimit    *int
 	ratePer      time.Duration
+	keepRuns     *time.Duration
 }
 
 // WithLease sets for how long a consumer gets a job, and so how soon the job of a dead one
@@ -76,6 +77,10 @@ func WithExpireAfter(d time.Duration) QueueOption {
 func WithRateLimit(limit int, per time.Duration) QueueOption {
 	return func(q *Queue) { q.settings.rateLimit, q.settings.ratePer = &limit, per }
 }
+
+// WithKeepRuns makes the queue keep a record of each attempt for this long; see [Queue.Runs]. 0 turns
+// that off, and deletes the records.
+func WithKeepRuns(d time.Duration) QueueOption { return func(q *Queue) { q.settings.keepRuns = &d } }
 
 // WithConsumer replaces host and process in the name of [Queue.Work], which [Item.Consumer] shows.
 // It has up to 119 bytes, and a random part follows. Give all queues of a process the same one. The
@@ -300,6 +305,12 @@ func (q *Queue) CreateWith(ctx context.Context, options CreateOptions) error {
 			return err
 		}
 		body.with("rate_per", s.ratePer)["rate_limit"] = *s.rateLimit
+	}
+	if s.keepRuns != nil {
+		if err := q.client.needLevel(ctx, level11, "WithKeepRuns"); err != nil {
+			return err
+		}
+		body["keep_runs"] = *s.keepRuns
 	}
 	var stored listedQueue // only for a warning
 	if s.topics != nil {

@@ -37,6 +37,7 @@ type QueueInfo struct {
 	ExpireAfter  time.Duration
 	RateLimit    int
 	RatePer      time.Duration
+	KeepRuns     time.Duration
 	Discarded    int    // jobs that have expired, and were deleted because the queue had no Dead
 	topics       string // in JSON, so that programs can compare a QueueInfo
 
@@ -69,6 +70,7 @@ type listedQueue struct {
 	OldestBlocked                    seconds `json:"oldest_blocked"`
 	RateLimit                        int     `json:"rate_limit"`
 	RatePer                          seconds `json:"rate_per"`
+	KeepRuns                         seconds `json:"keep_runs"`
 	ResumesIn                        seconds `json:"resumes_in"`
 	Topics                           json.RawMessage
 
@@ -91,7 +93,7 @@ func (q listedQueue) info() QueueInfo {
 	}
 	return QueueInfo{q.Key, q.length(), time.Duration(q.Lease), q.MaxAttempts, q.Dead,
 		q.MaxLeased, q.OrderByTopic, q.MaxLength, time.Duration(q.ExpireAfter), q.RateLimit, time.Duration(q.RatePer),
-		q.Discarded, string(q.Topics), q.Waiting != nil, q.Pushed, q.Completed, q.Failed,
+		time.Duration(q.KeepRuns), q.Discarded, string(q.Topics), q.Waiting != nil, q.Pushed, q.Completed, q.Failed,
 		time.Duration(q.LastCompleted), q.RunSeconds, q.TimedRuns, waiting}
 }
 

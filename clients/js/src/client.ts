@@ -270,7 +270,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
       "async update(key, change, { signal })",
       "counter(key)",
       "queue(name, { lease, maxAttempts, dead, noDead, maxLeased, maxLength, expireAfter, " +
-        "rateLimit, ratePer, topics, orderByTopic, results })",
+        "rateLimit, ratePer, keepRuns, topics, orderByTopic, results })",
       "batch(name)",
       "batches(prefix, { signal })",
       "queues(prefix, { signal })",

@@ -18,6 +18,7 @@ export type { Item, ItemsOptions, PopOptions, PushOptions, Queue } from "./queue
 export type { QueueInfo, QueueLength, QueueOptions, State } from "./queue.js";
 export type { ResultOptions, ScheduleOptions } from "./queue.js";
 export type { RateLimit, RateLimitOptions, RegisterOptions, Registration } from "./recipes.js";
+export type { Outcome, Run, RunsOptions } from "./runs.js";
 export type { ConnectOptions } from "./settings.js";
 export type { Stream, StreamOptions } from "./stream.js";
 export type { ThrottleOptions } from "./throttle.js";

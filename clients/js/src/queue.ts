@@ -6,6 +6,7 @@ import { Job, sourceOf, type Consumer, type JobBody } from "./job.js";
 import { idleWait, waitInLine, type Wait } from "./line.js";
 import type { Send } from "./ordered.js";
 import { waitForResult } from "./result.js";
+import { listRuns, oldestRun, type Run, type RunsOptions } from "./runs.js";
 import { schedule } from "./schedule.js";
 import { checkDuration, now } from "./time.js";
 import { checkPattern, checkReplacement } from "./topics.js";
@@ -34,6 +35,8 @@ export interface QueueOptions {
   rateLimit?: number | undefined;
   /** The seconds of `rateLimit`. */
   ratePer?: number | undefined;
+  /** The seconds for which the queue keeps its `runs`. 0 turns that off, and deletes them. */
+  keepRuns?: number | undefined;
   /** Makes a consumer group: each event of these topics, or prefixes with `*`, becomes a job. */
   topics?: readonly string[] | undefined;
   /** The jobs of a consumer group get the topic of their event as `orderKey`. */
@@ -174,6 +177,7 @@ interface SettingsBody extends Pick<QueueOptions, "lease" | "dead" | "topics"> {
   no_dead?: boolean | undefined;
   rate_limit?: number | undefined;
   rate_per?: number | undefined;
+  keep_runs?: number | undefined;
 }
 interface QueueBody extends SettingsBody, Pick<QueueLength, "leased" | "delayed" | "oldest"> {
   key: string;
@@ -212,6 +216,12 @@ function rateSettings({ rateLimit, ratePer }: QueueOptions): SettingsBody {
   return { rate_limit: rateLimit, rate_per: ratePer };
 }
 
+function checkZeroOrMore(name: string, seconds: number): void {
+  if (!(Number.isFinite(seconds) && seconds >= 0)) {
+    throw new RangeError(`${name} needs a number of seconds, 0 or more`);
+  }
+}
+
 function noJobs(error: unknown): Job[] {
   if (error instanceof QueueEmpty) return [];
   throw error;
@@ -244,8 +254,9 @@ export async function* listQueues(transport: Transport, prefix: string, options?
     const { max_leased: maxLeased, order_by_topic: orderByTopic } = body;
     const limits = { maxLeased, maxLength: body.max_length, expireAfter: body.expire_after };
     const rate = { rateLimit: body.rate_limit, ratePer: body.rate_per };
+    const others = { topics, orderByTopic, keepRuns: body.keep_runs };
     const counts = { ...lengthOf(body), ...countersOf(body) };
-    yield { name, ...counts, lease, maxAttempts, dead, ...limits, ...rate, topics, orderByTopic };
+    yield { name, ...counts, lease, maxAttempts, dead, ...limits, ...rate, ...others };
   }
 }
 
@@ -270,6 +281,7 @@ export class Queue {
     this.#context = context;
     if (lease !== undefined) checkDuration("lease", lease);
     if (results !== undefined) checkDuration("results", results);
+    if (options.keepRuns !== undefined) checkZeroOrMore("keepRuns", options.keepRuns);
     this.#settings = {
       lease,
       max_attempts: maxAttempts,
@@ -280,6 +292,7 @@ export class Queue {
       expire_after: options.expireAfter,
       topics: topics?.slice(),
       order_by_topic: orderByTopic,
+      keep_runs: options.keepRuns,
       ...rateSettings(options),
     };
     this.#isPrepared = Object.values(this.#settings).every((value) => value === undefined);
@@ -410,6 +423,19 @@ export class Queue {
     return this.#find(this.name, id, undefined, options?.signal);
   }
 
+  /**
+   * The past runs of a queue with `keepRuns`, the newest first. Old runs make space for new ones, so
+   * a job without runs may have run before `oldestRun`.
+   */
+  runs(options?: RunsOptions): AsyncGenerator<Run, void> {
+    return listRuns(this.#context.transport, this.name, options);
+  }
+
+  /** The seconds since the end of the oldest run that the queue has kept, if it has any. */
+  oldestRun(options?: CallOptions): Promise<number | undefined> {
+    return oldestRun(this.#context.transport, this.name, options);
+  }
+
   /** Makes these delayed or leased jobs ready, and counts them. They keep their attempts. */
   async now(ids: readonly string[], options?: CallOptions): Promise<number> {
     return this.#move({ key: this.name, to: this.name }, checkIds(ids), options);
@@ -447,9 +473,7 @@ export class Queue {
 
   /** Hands out no jobs for this many seconds. Of two such pauses, the later end counts. */
   async pauseFor(seconds: number, options?: CallOptions): Promise<void> {
-    if (!(Number.isFinite(seconds) && seconds >= 0)) {
-      throw new RangeError("pauseFor needs a number of seconds, 0 or more");
-    }
+    checkZeroOrMore("pauseFor", seconds);
     const { transport } = this.#context;
     await transport.needLevel(10, "pauseFor", options);
     await transport.write(
@@ -500,6 +524,9 @@ export class Queue {
     if (this.#settings.no_dead) await transport.needLevel(8, "a queue with noDead", options);
     if (this.#settings.rate_limit !== undefined) {
       await transport.needLevel(10, "a queue with rateLimit", options);
+    }
+    if (this.#settings.keep_runs !== undefined) {
+      await transport.needLevel(11, "a queue with keepRuns", options);
     }
     let stored: QueueBody | undefined;
     if (topics) {
@@ -620,6 +647,8 @@ export class Queue {
       "async length({ signal })",
       "items(state, { values, orderKey, signal })",
       "async item(id, { signal })",
+      "runs({ job, signal })",
+      "async oldestRun({ signal })",
       "async retry(ids, { signal })",
       "async move(name, ids, { signal })",
       "async remove(ids, { signal })",

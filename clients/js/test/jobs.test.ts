@@ -333,6 +333,7 @@ test("a mistake with a batch or a rate names its argument", async () => {
     ["rateLimit", () => db.queue("mistakes", { ratePer: 60 })],
     ["rateLimit", () => db.queue("mistakes", { rateLimit: Infinity, ratePer: 60 })],
     ["ratePer", () => db.queue("mistakes", { rateLimit: 10, ratePer: Infinity })],
+    ["keepRuns", () => db.queue("mistakes", { keepRuns: Infinity })],
     ["pauseFor", () => db.queue("mistakes").pauseFor(none)],
   ];
   for (const [argument, mistake] of mistakes) {

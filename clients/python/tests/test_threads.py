@@ -623,6 +623,7 @@ def test_a_mistake_with_a_batch_or_a_rate_names_its_argument(db):
         ("rate_limit", lambda: db.queue("jobs", rate_per=60)),
         ("rate_limit", lambda: db.queue("jobs", rate_limit="10/m", rate_per=60)),
         ("rate_per", lambda: db.queue("jobs", rate_limit=10, rate_per="1m")),
+        ("keep_runs", lambda: db.queue("jobs", keep_runs="7d")),
         ("pause_for", lambda: db.queue("jobs").pause_for(None)),
     ]:
         with pytest.raises((TypeError, ValueError), match=argument):

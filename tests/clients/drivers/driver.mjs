@@ -235,6 +235,7 @@ const OPERATIONS = {
         orderByTopic: a.order_by_topic,
         rateLimit: a.rate_limit,
         ratePer: a.rate_per,
+        keepRuns: a.keep_runs,
       }),
     ),
   "queue.create": (queue, a) => queue.create(followUp(a)),
@@ -254,6 +255,12 @@ const OPERATIONS = {
   "queue.items": (queue, a) =>
     collect(queue.items(a.state, { values: a.values, orderKey: a.order_key }), itemOut),
   "queue.item": async (queue, a) => itemOut(await queue.item(a.id)),
+  "queue.runs": (queue, a) =>
+    collect(queue.runs({ job: a.id }), (run) => ({
+      ...itemOut(run),
+      preview: run.preview && valueOut(run.preview),
+    })),
+  "queue.oldest_run": (queue) => queue.oldestRun(),
   "queue.retry": (queue, a) => queue.retry(a.ids),
   "queue.move": (queue, a) => queue.move(a.to, a.ids),
   "queue.remove": (queue, a) => queue.remove(a.ids),

@@ -206,8 +206,9 @@ RUNS = ("last_completed", "run_seconds", "timed_runs")
 LENGTH = ("ready", "leased", "delayed", "blocked", "oldest", "oldest_blocked", "paused")
 RATE = ("rate_limit", "rate_per", "resumes_in")
 SETTINGS = ("lease", "max_attempts", "dead", "topics", "max_leased", "order_by_topic")
-BOUNDS = ("max_length", "expire_after")
+BOUNDS = ("max_length", "expire_after", "keep_runs")
 ITEM = ("id", "state", "value", "size", "attempts", "age", "due", "error", "origin")
+RUN = ("job", "outcome", "attempt", "consumer", "error", "ended_ago", "held", "age")
 SHOWN = {
     "Entry": ("key", "value", "index", "ttl"),
     "Job": ("value", "attempt", "priority"),
@@ -218,6 +219,7 @@ SHOWN = {
     "QueueLength": (*LENGTH, "resumes_in"),
     "QueueInfo": ("name", *SETTINGS, *BOUNDS, *RATE, *LENGTH, "discarded", *COUNTERS, *RUNS),
     "Item": (*ITEM, "priority", "order_key", "consumer", "headers", "batch"),
+    "Run": (*RUN, "value", "preview", "size", "priority", "order_key", "headers"),
     "JobBatch": ("name",),
     "BatchProgress": ("name", "then", "state", "ended", "open", "succeeded", "failed"),
     "BatchPart": ("queue", "id"),
@@ -359,6 +361,8 @@ async def perform(request, on, op, arguments):
             return on.headers
         case "job.batch":
             return on.batch
+        case "queue.runs":
+            return [run async for run in each(on.runs(job=arguments.get("id")))]
         case "batch.try_cancel":
             return await done(on.cancel())
         case "batch.push_many":

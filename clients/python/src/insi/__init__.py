@@ -38,6 +38,7 @@ from ._values import (
     QueueInfo,
     QueueLength,
     RateLimit,
+    Run,
     Value,
 )
 from .errors import (
@@ -156,6 +157,7 @@ __all__ = [
     "RangeNotSatisfiable",
     "RateLimit",
     "RateLimited",
+    "Run",
     "Signal",
     "StorageFull",
     "Stream",

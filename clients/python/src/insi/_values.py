@@ -21,6 +21,9 @@ Duration: TypeAlias = float | timedelta
 
 Kind: TypeAlias = Literal["values", "cache", "counters"]
 State: TypeAlias = Literal["ready", "leased", "delayed", "blocked"]
+Outcome: TypeAlias = Literal[
+    "failed", "completed", "dead", "expired", "removed", "moved", "cancelled"
+]
 Json: TypeAlias = dict[str, Any]
 
 
@@ -75,6 +78,13 @@ def positive(name: str, duration: Duration | None) -> float | None:
     if duration is not None and not 0 < seconds(duration) < math.inf:
         raise ValueError(f"{name} must be a duration above 0 seconds: {duration!r}")
     return None if duration is None else seconds(duration)
+
+
+def zero_or_more(name: str, duration: Duration) -> float:
+    """The seconds of a duration that may be 0."""
+    if not isinstance(number := seconds(duration), int | float) or not 0 <= number < math.inf:
+        raise ValueError(f"{name} needs a duration of 0 seconds or more: {duration!r}")
+    return number
 
 
 def present(**fields: Any) -> Json:
@@ -210,6 +220,42 @@ def read_item(item: Json, state: State) -> Item:
     return Item(item.get("job", ""), state, value, item["bytes"], item["attempts"], *optional)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Run(HasValue):
+    """The record that an attempt has failed, or that a job has left its queue."""
+
+    job: str
+    """The job's id."""
+    outcome: Outcome
+    attempt: int
+    """0 if the job was never popped."""
+    consumer: str | None
+    error: str | None
+    ended_ago: float
+    """Seconds since the run's end."""
+    held: float | None
+    """Seconds from the pop to the end, if that is known."""
+    age: float | None
+    """Seconds since the push, if that is known."""
+    value: Value | None  # type: ignore[assignment]
+    """None if only a `preview` was kept; then `text` and `bytes` raise TypeError."""
+    preview: Value | None
+    """The beginning of the value, in place of `value` and `headers`."""
+    size: int
+    """The bytes of the whole value."""
+    priority: int
+    order_key: str | None
+    headers: Mapping[str, str] = field(hash=False)
+
+
+def read_run(run: Json) -> Run:
+    fields: Json = {name: run[name] for name in ("job", "outcome", "attempt", "ended_ago")}
+    fields |= {name: run.get(name) for name in ("consumer", "error", "held", "age", "order_key")}
+    fields |= {name: decode(run, name) if name in run else None for name in ("value", "preview")}
+    fields |= {"priority": run.get("priority", 0), "headers": run.get("headers", {})}
+    return Run(size=run["bytes"], **fields)
+
+
 @_added_later("blocked", "oldest_blocked", "resumes_in")
 @dataclass(frozen=True, slots=True)
 class QueueLength:
@@ -260,6 +306,7 @@ QUEUE_COUNTERS = (
     "resumes_in",
     "rate_limit",
     "rate_per",
+    "keep_runs",
 )
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueueInfo(QueueLength):
@@ -277,6 +324,7 @@ class QueueInfo(QueueLength):
     expire_after: float | None = None
     rate_limit: int | None = None
     rate_per: float | None = None
+    keep_runs: float | None = None
     discarded: int = 0
     """Jobs that have expired, and were deleted because the queue had no `dead`."""
     pushed: int | None = None

@@ -216,7 +216,7 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			shown["max_leased"], shown["order_by_topic"] = known(queue.MaxLeased), queue.OrderByTopic
 			shown["max_length"], shown["expire_after"] = known(queue.MaxLength), known(queue.ExpireAfter.Seconds())
 			shown["rate_limit"], shown["rate_per"] = known(queue.RateLimit), known(queue.RatePer.Seconds())
-			shown["discarded"] = queue.Discarded
+			shown["discarded"], shown["keep_runs"] = queue.Discarded, known(queue.KeepRuns.Seconds())
 			if queue.HasCounters {
 				shown["pushed"], shown["completed"], shown["failed"] = queue.Pushed, queue.Completed, queue.Failed
 				shown["run_seconds"], shown["timed_runs"] = queue.RunSeconds, queue.TimedRuns
@@ -259,6 +259,9 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			}
 			if r.RateLimit != nil {
 				options = append(options, insi.WithRateLimit(*r.RateLimit, r.RatePer.duration()))
+			}
+			if r.KeepRuns != nil {
+				options = append(options, insi.WithKeepRuns(r.KeepRuns.duration()))
 			}
 			if r.NoDead {
 				options = append(options, insi.WithNoDead())
@@ -424,6 +427,11 @@ func (r request) queue(queue queue, op string) (any, error) {
 		options := insi.ItemsOptions{State: insi.State(r.State), NoValues: r.Values != nil && !*r.Values,
 			OrderKey: r.OrderKey}
 		return collect(queue.Items(r.ctx, options), showItem)
+	case "runs":
+		return collect(queue.Runs(r.ctx, insi.RunsOptions{Job: r.ID}), showRun)
+	case "oldest_run":
+		oldest, err := queue.OldestRun(r.ctx)
+		return found(oldest.Seconds(), nil, err)
 	case "item":
 		item, err := queue.Item(r.ctx, r.ID)
 		return found(showItem(item), nil, err)
@@ -791,6 +799,13 @@ func showEvent(event insi.Event) object {
 		return object{"topic": event.Topic, "base64": data}
 	}
 	return object{"topic": event.Topic, "data": event.Data}
+}
+
+func showRun(run insi.Run) any {
+	return object{"job": run.Job, "outcome": run.Outcome, "attempt": run.Attempt, "consumer": known(run.Consumer),
+		"error": known(run.Error), "ended_ago": run.EndedAgo.Seconds(), "held": known(run.Held.Seconds()),
+		"age": run.Age.Seconds(), "value": value(run.Value), "preview": value(run.Preview), "size": run.Size,
+		"priority": run.Priority, "order_key": known(run.OrderKey), "headers": run.Headers}
 }
 
 func showItem(item insi.Item) any {

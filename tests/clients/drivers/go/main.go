@@ -76,6 +76,7 @@ type arguments struct {
 	MaxLeased                                      *int     `json:"max_leased"`
 	MaxLength                                      *int     `json:"max_length"`
 	ExpireAfter                                    *seconds `json:"expire_after"`
+	KeepRuns                                       *seconds `json:"keep_runs"`
 	RateLimit                                      *int     `json:"rate_limit"`
 	RatePer                                        seconds  `json:"rate_per"`
 	SealAfter                                      seconds  `json:"seal_after"`

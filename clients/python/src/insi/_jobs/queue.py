@@ -28,6 +28,7 @@ from .._values import (
     Item,
     Json,
     QueueLength,
+    Run,
     State,
     Value,
     as_list,
@@ -35,7 +36,9 @@ from .._values import (
     positive,
     present,
     read_item,
+    read_run,
     seconds,
+    zero_or_more,
 )
 from .._waiting import wait_in_line
 from .claims import start_schedule
@@ -45,6 +48,8 @@ from .results import wait_for_result
 from .worker import Handler, RetryDelay, Worker, delay_in_seconds
 
 DEFAULT_LEASE = 30.0
+
+NEEDS_RUNS = 11, "listing past runs"
 
 SETTINGS_AGE = 5.0  # after this many seconds, a consumer reads a setting of its queue again
 
@@ -235,6 +240,20 @@ class Queue:
         found = (await self._session.read("/queue/items", key=self.name, job=id or ""))["data"]
         return read_item(found[0], found[0]["state"]) if found else None
 
+    async def runs(self, job: str | None = None) -> AsyncIterator[Run]:
+        """The past runs of a queue with `keep_runs`, or those of one job, the newest first.
+
+        Old runs make space for new ones, so a job without runs may have run before `oldest_run`.
+        """
+        await self._session.need_level(*NEEDS_RUNS)
+        async for run in self._session.pages("/queue/runs", key=self.name, job=job):
+            yield read_run(run)
+
+    async def oldest_run(self) -> float | None:
+        """Seconds since the end of the oldest run that the queue has kept; None if it has none."""
+        await self._session.need_level(*NEEDS_RUNS)
+        return (await self._session.read("/queue/runs", key=self.name, limit="1")).get("oldest")
+
     async def retry(self, ids: Iterable[str] | None = None) -> int:
         """Moves dead letters back to the queues that they came from, as `move` does."""
         return await self._move({"key": self.name}, ids)
@@ -281,8 +300,7 @@ class Queue:
 
     async def pause_for(self, duration: Duration) -> None:
         """Hands out no jobs for this many seconds. Of two such pauses, the later end counts."""
-        if not isinstance(length := seconds(duration), int | float) or not 0 <= length < math.inf:
-            raise ValueError(f"pause_for needs a duration of 0 seconds or more: {duration!r}")
+        length = zero_or_more("pause_for", duration)
         await self._session.need_level(10, "pause_for")
         await self._session.write("/queue/new", key=self.name, pause_for=length, create=False)
 

@@ -1,0 +1,98 @@
+package insi
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"net/url"
+	"time"
+)
+
+var needsRuns = requirement{level11, "listing past runs"}
+
+// An Outcome says how a run has ended.
+type Outcome string
+
+// These are the outcomes of a run.
+const (
+	RunFailed    Outcome = "failed"    // the attempt got a nack, or its lease has ended
+	RunCompleted Outcome = "completed" // the job was acknowledged
+	RunDead      Outcome = "dead"      // it became a dead letter
+	RunExpired   Outcome = "expired"   // it waited for longer than [WithExpireAfter] allows
+	RunRemoved   Outcome = "removed"
+	RunMoved     Outcome = "moved"
+	RunCancelled Outcome = "cancelled" // its batch was cancelled
+)
+
+// A Run is the record that an attempt has failed, or that a job has left its queue.
+type Run struct {
+	Job      string // the job's id
+	Outcome  Outcome
+	Attempt  int // 0 if the job was never popped
+	Consumer string
+	Error    string
+	EndedAgo time.Duration // since the run's end
+	Held     time.Duration // from the pop to the end; 0 if that is not known
+	Age      time.Duration // since the push; 0 if that is not known
+	Value    []byte        // nil if only a Preview was kept
+	Preview  []byte        // the beginning of the value, in place of Value and Headers; otherwise nil
+	Size     int           // of the whole value
+	Priority int
+	OrderKey string
+	Headers  Headers
+}
+
+// Text returns the value as a string.
+func (r Run) Text() string { return string(r.Value) }
+
+type listedRun struct {
+	listedItem
+	Outcome  Outcome
+	Attempt  int
+	EndedAgo seconds `json:"ended_ago"`
+	Held     seconds
+	Preview  *string
+}
+
+func (r listedRun) run() (Run, error) {
+	it, err := r.in("")
+	run := Run{Job: it.ID, Outcome: r.Outcome, Attempt: r.Attempt, Consumer: it.Consumer, Error: it.Error,
+		EndedAgo: time.Duration(r.EndedAgo), Held: time.Duration(r.Held), Age: it.Age, Value: it.Value,
+		Size: it.Size, Priority: it.Priority, OrderKey: it.OrderKey, Headers: it.Headers}
+	if r.Preview != nil {
+		run.Value = nil
+		run.Preview, err = decodeValue(*r.Preview, r.Encoding)
+	}
+	return run, err
+}
+
+// RunsOptions are the options of [Queue.Runs].
+type RunsOptions struct {
+	Job string // only the runs of the job with this id
+}
+
+// Runs yields the past runs of a queue with [WithKeepRuns], the newest first. Old runs make space for
+// new ones, so a job without runs may have run before [Queue.OldestRun]. An error is the last item.
+func (q *Queue) Runs(ctx context.Context, options RunsOptions) iter.Seq2[Run, error] {
+	query := url.Values{"key": {q.name}}
+	if options.Job != "" {
+		query.Set("job", options.Job)
+	}
+	return convert(pagesAt[listedRun](ctx, q.client, needsRuns, "/queue/runs", query), listedRun.run)
+}
+
+// OldestRun returns the time since the end of the oldest run that the queue has kept, or
+// [ErrNotFound] if it has none.
+func (q *Queue) OldestRun(ctx context.Context) (time.Duration, error) {
+	if err := needsRuns.await(ctx, q.client); err != nil {
+		return 0, err
+	}
+	var page struct{ Oldest *seconds }
+	if err := q.client.getSmall(ctx, "/queue/runs", url.Values{"key": {q.name}, "limit": {"1"}}, &page); err != nil {
+		return 0, err
+	}
+	if page.Oldest == nil {
+		return 0, fmt.Errorf("%w: the queue %q has no runs", ErrNotFound, q.name)
+	}
+	return time.Duration(*page.Oldest), nil
+}

@@ -1,0 +1,103 @@
+"""A queue's `keep_runs` and its past runs. The server's own tests have the rules."""
+
+import pytest
+
+from harness.client import expect
+
+from .driver import PATIENCE
+from .proxy import at_level, has, is_write
+from .test_jobs import fill
+from .test_rate_limits import TOO_OLD, names
+
+WEEK = 7 * 86400
+
+
+def test_the_runs_of_a_job_tell_its_story(db, api):
+    jobs = db.open("queue", name="jobs", lease=600, keep_runs=WEEK)
+    pushed = {"value": "invoice", "priority": 3, "order_key": "ada", "headers": {"tenant": "acme"}}
+    job, other = jobs("queue.push", **pushed), jobs("queue.push", value="")
+    assert jobs("queue.runs") == [] and jobs("queue.oldest_run") is None
+    first = expect(api.pop("jobs", consumer="worker 1"), 200).json
+    jobs("queue.remove", ids=[other])
+    expect(api.post("/queue/nack", {"key": "jobs", "id": first["id"], "error": "no paper"}), 200)
+    jobs.open("queue.pop")("job.ack")
+
+    completed, failed = jobs("queue.runs", id=job)
+    pushed |= {"job": job, "size": 7}
+    assert (pushed | {"outcome": "completed", "attempt": 2}).items() <= completed.items()
+    assert (pushed | {"outcome": "failed", "attempt": 1}).items() <= failed.items()
+    assert (failed["consumer"], failed["error"]) == ("worker 1", "no paper")
+    assert completed.get("error") is None and completed.get("preview") is None
+    assert 0 <= completed["ended_ago"] <= failed["ended_ago"] <= failed["age"] < PATIENCE
+    assert 0 <= (failed.get("held") or 0) <= failed["age"]
+
+    *later, removed = jobs("queue.runs")
+    assert [run["job"] for run in later] == [job, job]
+    assert {"job": other, "outcome": "removed", "attempt": 0}.items() <= removed.items()
+    assert removed["value"] == ""
+    assert removed["ended_ago"] <= jobs("queue.oldest_run") < PATIENCE
+
+
+def test_bytes_stay_bytes_and_a_large_value_has_a_preview(db):
+    values = [b"\xff\0", "x" * 20000, b"\xff" * 20000]
+    jobs = db.open("queue", name="jobs", keep_runs=WEEK)
+    for value in values:
+        jobs("queue.remove", ids=[jobs("queue.push", value=value)])
+    assert [(run.get("value"), run.get("preview"), run["size"]) for run in jobs("queue.runs")] == [
+        (None, b"\xff" * 1024, 20000),
+        (None, "x" * 1024, 20000),
+        (values[0], None, 2),
+    ]
+
+
+def test_the_list_continues_over_pages(db, api):
+    jobs = db.open("queue", name="jobs", keep_runs=WEEK)
+    jobs("queue.create")
+    for half in range(501), range(501, 1002):
+        calls = [{"call": "/queue/push", "key": "jobs", "value": str(number)} for number in half]
+        expect(api.post("/transaction", {"do": calls}), 200)
+        expect(api.pop("jobs", count=len(calls)), 200)
+    assert [int(run["value"]) for run in jobs("queue.runs")] == [*range(1002)][::-1]
+
+
+def test_the_setting_is_stored_shown_and_removed(db):
+    jobs = db.open("queue", name="jobs", keep_runs=WEEK)
+    for call in "queue.runs", "queue.oldest_run":
+        jobs.fails(call, "QueueNotFound")
+    jobs("queue.remove", ids=[jobs("queue.push", value="a")])
+    db.open("queue", name="jobs", lease=60)("queue.create")
+    assert db("queues", prefix="jobs")[0]["keep_runs"] == WEEK, "no option, no change"
+    assert len(jobs("queue.runs")) == 1
+    assert names("job", jobs.fails("queue.runs", "BadRequest", id="no id"))
+    db.open("queue", name="jobs", keep_runs=0)("queue.create")
+    assert db("queues", prefix="jobs")[0].get("keep_runs") is None
+    assert jobs("queue.runs") == []
+
+
+@pytest.mark.parametrize("duration", [-1, 32 * 86400])
+def test_a_wrong_duration_is_named_and_creates_nothing(db, api, duration):
+    jobs = db.start("queue", name="jobs", keep_runs=duration)
+    assert jobs.ended.wait(PATIENCE)
+    assert names("keep_runs", jobs.error() if "error" in jobs.reply else jobs.fails("queue.pop"))
+    expect(api.queue_length("jobs"), 404)
+
+
+def test_nothing_runs_without_the_setting_below_level_11(connect, api, proxy):
+    proxy.change_answer = at_level(10)
+    db = connect(timeout=0.5)
+    jobs = db.open("queue", name="jobs", keep_runs=WEEK)
+    for call in (
+        jobs.start("queue.create"),
+        jobs.start("queue.push", value="x"),
+        jobs.start("queue.pop"),
+        jobs.start("queue.runs"),
+        jobs.start("queue.oldest_run"),
+        db.start("tx", calls=[{"op": "push", "queue": jobs, "value": "x"}]),
+    ):
+        assert "1.1.0 on all nodes" in call.error(*TOO_OLD).message
+    assert not proxy.seen(is_write)
+
+    proxy.change_answer = at_level(11)
+    fill(connect(), "x", keep_runs=WEEK)
+    assert all("strict" in sent.headers["prefer"] for sent in proxy.seen(has("/queue/new")))
+    assert api.get_path("/queue/list", prefix="jobs").data[0]["keep_runs"] == WEEK
