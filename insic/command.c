@@ -232,6 +232,8 @@ const struct insic_command command_table[] = {
      "--max-length N: refuse producers while the queue has N jobs, in any state. 0: no limit.\n"
      "--expire-after D: a job that has waited for this long moves to the queue of --dead, or is\n"
      "deleted if there is none. 0s: never.\n"
+     "--keep-runs D: record each attempt for this long, at most 31d; see 'queue runs'. 0s turns\n"
+     "that off, and deletes the runs.\n"
      "--no-dead: remove the settings of --dead and --max-attempts.\n"
      "--topic T: each later event of this topic also becomes a job, so the queue is a consumer\n"
      "group. 'orders.*' stands for all topics with that prefix. Repeat the flag for up to 16\n"
@@ -241,7 +243,8 @@ const struct insic_command command_table[] = {
      .run = command_queue_new,
      .more_flags = "[--max-length N] [--expire-after D] [--no-dead] [--topic T]... [--no-topics]\n"
                    "      [--order-by-topic] [--no-order-by-topic] [--rate-limit N] "
-                   "[--rate-per D] [--follow-up]"},
+                   "[--rate-per D]\n"
+                   "      [--keep-runs D] [--follow-up]"},
     {"queue push", "<key> <value> [--delay 10m] [--priority 5] [--unique NAME] [--print-job]",
      TOKEN,
      "add an item to the end of a queue\n--delay: nobody gets it before this time has passed.\n"
@@ -286,6 +289,15 @@ const struct insic_command command_table[] = {
      "--order-key K: list the jobs with this key, by default in any state; its holder is first.\n"
      "--raw: print only the value of the job, byte for byte.",
      .run = command_queue_items},
+    {"queue runs", "<key> [job] [--limit 100]", TOKEN,
+     "list the past runs of a queue, or show those of one job\n"
+     "A queue with 'queue new --keep-runs' records each failed attempt, and each job that leaves.\n"
+     "The newest run comes first. A note says how far the runs reach back.",
+     .run = command_queue_runs},
+    {"queue again", "<key> <job>", TOKEN,
+     "push a completed job again, as a new job\n"
+     "It gets the value, headers, priority and order key of the past run, and is in no batch.",
+     .run = command_queue_again},
     {"queue schedules", "<key>", TOKEN,
      "list the cron schedules of a queue\n"
      "LAST is the last time that got a job, or else when the schedule first started. Programs run\n"

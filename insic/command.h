@@ -84,7 +84,8 @@ int command_call(struct client *client, const struct insic_command *command,
 /* A duration for a body. */
 json_t *command_seconds(uint64_t ms);
 
-/* Turns a member that holds seconds into text for a table, such as "3m4s". It may be missing. */
+/* Turns a member that holds seconds into text for a table, such as "3m4s". It may be missing, or
+ * be text already. */
 void command_describe_seconds(json_t *row, const char *member);
 
 /* The n-th argument as seconds that are not 0. name is for the message. E_USAGE. */
@@ -170,6 +171,8 @@ int command_queue_push(struct client *client, struct arguments *arguments);
 int command_queue_pop(struct client *client, struct arguments *arguments);
 int command_queue_peek(struct client *client, struct arguments *arguments);
 int command_queue_items(struct client *client, struct arguments *arguments);
+int command_queue_runs(struct client *client, struct arguments *arguments);
+int command_queue_again(struct client *client, struct arguments *arguments);
 int command_queue_schedules(struct client *client, struct arguments *arguments);
 int command_queue_retry(struct client *client, struct arguments *arguments);
 int command_queue_move(struct client *client, struct arguments *arguments);

@@ -9,7 +9,7 @@
 #include "base/error.h"
 #include "insic/text/print.h"
 
-#define COMMAND_USAGE_BYTES 256
+#define COMMAND_USAGE_BYTES 512
 #define COMMAND_GROUP_BYTES 64
 
 #define COMMAND_TITLE "insic - the command line of INSI\n\n  insic [flags] <command> [arguments]\n"
@@ -33,7 +33,7 @@ static const char command_overview[] = COMMAND_TITLE
     "  work                                run a command, or call a route, for each job\n"
     "  queue new|list|length|schedules|pause|resume|purge|delete    manage queues\n"
     "  queue push|pop|peek|ack|nack|extend                          add and take jobs\n"
-    "  queue items|retry|move|now|remove                            inspect and repair jobs\n"
+    "  queue items|runs|retry|again|move|now|remove                 inspect and repair jobs\n"
     "  queue batch new|seal|cancel|delete|get|list|parts|failures   jobs that end in a final job\n"
     "\n"
     "Events and locks:\n"

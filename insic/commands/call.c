@@ -58,7 +58,7 @@ void command_describe_seconds(json_t *row, const char *member)
     char text[AMOUNT_BYTES];
     double seconds = json_number_value(json_object_get(row, member));
     amount_print_duration(text, seconds > 0 && seconds < UINT32_MAX ? (uint64_t)seconds : 0);
-    if (json_object_get(row, member))
+    if (json_object_get(row, member) && !json_is_string(json_object_get(row, member)))
         json_object_set_new(row, member, json_string(text));
 }
 

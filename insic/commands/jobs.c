@@ -1,4 +1,6 @@
 /* jobs.c - the commands that list, move and remove jobs. */
+#include "insic/commands/jobs.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -88,33 +90,45 @@ static void jobs_describe(json_t *item)
     json_object_set_new(item, "value", json_sprintf("(%s)", size));
 }
 
-/* Prints up to `limit` of the jobs that a call lists. */
-static int jobs_print_table(struct client *client, struct call call, uint64_t limit,
-                            const char *const *members, const char *const *titles)
+int jobs_fetch(struct client *client, struct call call, uint64_t limit,
+               void (*prepare)(json_t *row), json_t *rows, bool *out_has_more)
 {
-    json_t *rows = json_array();
     char *after = NULL;
     int error;
     do {
         size_t done = json_array_size(rows);
         error = command_fetch_page(client, call, limit - done, rows, &after);
-        for (; done < json_array_size(rows); done++) { /* now, so that only short values are kept */
-            json_t *item = json_array_get(rows, done);
-            jobs_describe(item);
-            jobs_shorten(item, "value", JOBS_VALUE_WIDTH, false);
-            json_object_del(item, "headers"); /* the table does not show them */
-            jobs_shorten(item, "unique", JOBS_VALUE_WIDTH, false);
-            jobs_shorten(item, "order_key", JOBS_VALUE_WIDTH, false);
-            jobs_shorten(item, "batch", JOBS_VALUE_WIDTH, false);
-            jobs_shorten_error(item);
-        }
+        for (; done < json_array_size(rows); done++) /* now, so that only short values are kept */
+            prepare(json_array_get(rows, done));
     } while (error == 0 && after && json_array_size(rows) < limit && !print_failed());
+    *out_has_more = after && json_array_size(rows) >= limit;
+    free(after);
+    return error;
+}
+
+void jobs_summarize(json_t *item)
+{
+    jobs_describe(item);
+    jobs_shorten(item, "value", JOBS_VALUE_WIDTH, false);
+    json_object_del(item, "headers"); /* the table does not show them */
+    jobs_shorten(item, "unique", JOBS_VALUE_WIDTH, false);
+    jobs_shorten(item, "order_key", JOBS_VALUE_WIDTH, false);
+    jobs_shorten(item, "batch", JOBS_VALUE_WIDTH, false);
+    jobs_shorten_error(item);
+}
+
+/* Prints up to `limit` of the jobs that a call lists. */
+static int jobs_print_table(struct client *client, struct call call, uint64_t limit,
+                            const char *const *members, const char *const *titles)
+{
+    json_t *rows = json_array();
+    bool has_more;
+    int error = jobs_fetch(client, call, limit, jobs_summarize, rows, &has_more);
     if (error == 0 && !client->options->json)
         print_table_sparse(stdout, rows, members, titles, JOBS_FIXED_COLUMNS, "-");
-    if (after && json_array_size(rows) >= limit)
+    if (has_more)
         print_error("Note", "more jobs follow; --limit shows more than %" PRIu64, limit);
     json_decref(rows);
-    free(after);
     return error;
 }
 
@@ -154,11 +168,8 @@ static void jobs_print_text(struct slice text)
     }
 }
 
-static void jobs_print_members(json_t *item)
+void jobs_print_members(json_t *item, const char *const *members)
 {
-    static const char *const members[] = {
-        "job",    "state",     "attempts", "priority", "age",     "due",   "held",  "consumer",
-        "unique", "order_key", "batch",    "from",     "headers", "value", "error", NULL};
     jobs_describe(item);
     if (json_object_get(item, "headers")) {
         char *headers = job_headers_text(item);
@@ -171,7 +182,8 @@ static void jobs_print_members(json_t *item)
             continue;
         int padding = JOBS_NAME_WIDTH - 2 - (int)strlen(*member);
         printf("%s: %*s", *member, padding > 0 ? padding : 0, "");
-        bool is_name = strcmp(*member, "value") != 0 && strcmp(*member, "error") != 0;
+        bool is_name = strcmp(*member, "value") != 0 && strcmp(*member, "preview") != 0 &&
+                       strcmp(*member, "error") != 0;
         if (!json_is_string(value))
             print_json_value(stdout, value);
         else if (is_name && terminal_is_guarded(stdout))
@@ -184,6 +196,9 @@ static void jobs_print_members(json_t *item)
 
 static int jobs_print_one(struct client *client, const char *key, const char *job, bool raw)
 {
+    static const char *const members[] = {
+        "job",    "state",     "attempts", "priority", "age",     "due",   "held",  "consumer",
+        "unique", "order_key", "batch",    "from",     "headers", "value", "error", NULL};
     char *query = URL_QUERY("key", key, "job", job);
     json_t *answer = NULL;
     int error =
@@ -198,14 +213,14 @@ static int jobs_print_one(struct client *client, const char *key, const char *jo
     } else if (error == 0 && !client->options->json && raw) {
         print_json_value(stdout, json_object_get(item, "value"));
     } else if (error == 0 && !client->options->json) {
-        jobs_print_members(item);
+        jobs_print_members(item, members);
     }
     json_decref(answer);
     free(query);
     return error;
 }
 
-static int jobs_take_limit(const struct arguments *arguments, uint64_t *out)
+int jobs_take_limit(const struct arguments *arguments, uint64_t *out)
 {
     json_t *number;
     int error = arguments_flag_number(arguments, "--limit", &number);

@@ -205,6 +205,15 @@ static int queue_add_rate(const struct arguments *arguments, struct call *call)
     return wrong ? E_USAGE : 0;
 }
 
+static int queue_add_keep_runs(const struct arguments *arguments, struct call *call)
+{
+    if (!arguments_flag(arguments, "--keep-runs"))
+        return 0;
+    call->level = RUNS_LEVEL;
+    call->needs_strict = true;
+    return command_add_duration(arguments, "--keep-runs", call->body, "keep_runs");
+}
+
 int command_queue_new(struct client *client, struct arguments *arguments)
 {
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
@@ -224,6 +233,7 @@ int command_queue_new(struct client *client, struct arguments *arguments)
     error = error != 0 ? error : queue_add_bounds(arguments, &call);
     error = error != 0 ? error : queue_add_no_dead(arguments, &call);
     error = error != 0 ? error : queue_add_rate(arguments, &call);
+    error = error != 0 ? error : queue_add_keep_runs(arguments, &call);
     error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
     if (error != 0) {
         json_decref(body);
@@ -578,6 +588,7 @@ static void queue_describe(json_t *row)
     command_describe_seconds(row, "oldest_blocked");
     command_describe_seconds(row, "expire_after");
     queue_describe_exactly(row, "lease");
+    queue_describe_exactly(row, "keep_runs");
     queue_describe_rate(row);
     queue_describe_optional(row, "blocked");
     queue_describe_optional(row, "max_attempts");
@@ -595,18 +606,20 @@ static void queue_describe(json_t *row)
 
 int command_queue_list(struct client *client, struct arguments *arguments)
 {
+    /* clang-format off */
     static const char *const members[] = {
-        "key",          "length",     "leased",         "delayed",
-        "blocked",      "oldest",     "oldest_blocked", "lease",
-        "max_attempts", "dead",       "max_leased",     "max_length",
-        "expire_after", "discarded",  "paused",         "order_by_topic",
-        "completed",    "failed",     "last_completed", "waiting",
-        "rate",         "resumes_in", "topics",         NULL};
+        "key",            "length",         "leased",       "delayed",        "blocked",
+        "oldest",         "oldest_blocked", "lease",        "max_attempts",   "dead",
+        "max_leased",     "max_length",     "expire_after", "discarded",      "paused",
+        "order_by_topic", "completed",      "failed",       "last_completed", "waiting",
+        "rate",           "resumes_in",     "keep_runs",    "topics",         NULL};
+    /* clang-format on */
     static const char *const titles[] = {
-        "QUEUE",          "LENGTH",    "LEASED",       "DELAYED",        "BLOCKED",    "OLDEST",
-        "OLDEST-BLOCKED", "LEASE",     "MAX-ATTEMPTS", "DEAD",           "MAX-LEASED", "MAX-LENGTH",
-        "EXPIRE-AFTER",   "DISCARDED", "PAUSED",       "ORDER-BY-TOPIC", "COMPLETED",  "FAILED",
-        "LAST-COMPLETED", "WAITING",   "RATE-LIMIT",   "RESUMES-IN",     "TOPICS",     NULL};
+        "QUEUE",          "LENGTH",         "LEASED",       "DELAYED",        "BLOCKED",
+        "OLDEST",         "OLDEST-BLOCKED", "LEASE",        "MAX-ATTEMPTS",   "DEAD",
+        "MAX-LEASED",     "MAX-LENGTH",     "EXPIRE-AFTER", "DISCARDED",      "PAUSED",
+        "ORDER-BY-TOPIC", "COMPLETED",      "FAILED",       "LAST-COMPLETED", "WAITING",
+        "RATE-LIMIT",     "RESUMES-IN",     "KEEP-RUNS",    "TOPICS",         NULL};
     json_t *rows = json_array();
     int error = command_fetch_list(client, (struct call){.path = "/queue/list"}, arguments, rows);
     for (size_t i = 0; i < json_array_size(rows); i++)

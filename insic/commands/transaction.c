@@ -104,7 +104,8 @@ static json_int_t transaction_level(struct slice body, bool *out_needs_strict)
                  {"/queue/batch/new", "key", BATCHES_LEVEL, true},
                  {"/queue/batch/seal", "key", BATCHES_LEVEL, true},
                  {"/queue/batch/cancel", "key", BATCHES_LEVEL, true},
-                 {"/queue/batch/delete", "key", BATCHES_LEVEL, true}};
+                 {"/queue/batch/delete", "key", BATCHES_LEVEL, true},
+                 {"/queue/new", "keep_runs", RUNS_LEVEL, true}};
     struct slice calls, call = {0}, value;
     json_int_t level = 0;
     CHECK(json_text_member(body, "do", &calls));

@@ -16,9 +16,9 @@
 
 static json_t *copy_queue_settings(const json_t *row)
 {
-    static const char *const members[] = {"lease",      "max_attempts", "dead",   "max_leased",
-                                          "max_length", "expire_after", "topics", "order_by_topic",
-                                          "rate_limit", "rate_per",     NULL};
+    static const char *const members[] = {
+        "lease",  "max_attempts",   "dead",       "max_leased", "max_length", "expire_after",
+        "topics", "order_by_topic", "rate_limit", "rate_per",   "keep_runs",  NULL};
     json_t *settings = copy_members(row, members);
     if (json_is_true(json_object_get(row, "paused")))
         CHECK(json_object_set_new(settings, "paused", json_true()) == 0);
@@ -76,10 +76,13 @@ static int copy_queue_create(struct copy *copy, const json_t *row)
         CHECK(json_object_set_new(body, "pause_for",
                                   command_seconds(MIN(pause_ms, LIMIT_QUEUE_RATE_MS))) == 0);
     const bool is_limited = pause_ms > 0 || json_object_get(body, "rate_limit");
+    json_int_t level = is_limited ? RATE_LIMIT_LEVEL : 0;
+    if (json_object_get(body, "keep_runs"))
+        level = RUNS_LEVEL;
     const struct call call = {.path = "/queue/new",
                               .body = body,
-                              .level = is_limited ? RATE_LIMIT_LEVEL : 0,
-                              .needs_strict = is_limited,
+                              .level = level,
+                              .needs_strict = level > 0,
                               .refusal = &refusal};
     int error = client_call(copy->target.client, &call, &answer);
     json_decref(answer);

@@ -72,3 +72,9 @@ const char *job_headers_marker(const json_t *item, const char *queue)
                           strspn(key + number_at, "0123456789") == NUMBER_DIGITS;
     return has_form ? key : NULL;
 }
+
+bool job_headers_show_fan_out(const json_t *item)
+{
+    const json_t *headers = json_object_get(item, "headers");
+    return json_object_get(headers, "insi-part") || json_object_get(headers, "insi-parts");
+}

@@ -17,4 +17,6 @@ char *job_headers_text(const json_t *item);
  * delete; otherwise NULL. The item owns the text. */
 const char *job_headers_marker(const json_t *item, const char *queue);
 
+bool job_headers_show_fan_out(const json_t *item); /* it is a part, or a final job */
+
 #endif

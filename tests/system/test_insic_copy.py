@@ -344,6 +344,16 @@ def test_parts_return_with_their_markers_and_a_final_job_with_a_warning(pair):
     assert pair.run("queue", "final", "--dry-run").error.count("final jobs of fan-outs") == 1
 
 
+def test_keep_runs_returns_without_the_runs(pair):
+    ok(pair.past.queue_new("q", keep_runs=3600))
+    ok(pair.past.push("q", "done"))
+    ok(pair.past.pop("q"))
+    assert len(pair.past.get_path("/queue/runs", key="q").data) == 1
+    assert pair.run("queue", "q").status == 0
+    assert [queue["keep_runs"] for queue in queues(pair.now)] == [3600]
+    assert pair.now.get_path("/queue/runs", key="q").data == []
+
+
 def test_a_limit_and_a_timed_pause_return_and_parts_become_plain_jobs(pair):
     ok(pair.past.queue_new("q", rate_limit=10, rate_per=0.25, pause_for=7200))
     batches.begin(pair.past, "b")

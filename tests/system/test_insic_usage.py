@@ -251,6 +251,8 @@ COMMANDS = {
     "queue nack": "queue nack <key> <id>... [--delay 10s] [--error TEXT] [--uncounted] [--dead]",
     "queue extend": "queue extend <key> <id>... <lease>",
     "queue items": "queue items <key> [job] [--state ready] [--order-key K] [--limit 100] [--raw]",
+    "queue runs": "queue runs <key> [job] [--limit 100]",
+    "queue again": "queue again <key> <job>",
     "queue schedules": "queue schedules <key>",
     "queue retry": "queue retry <dead-queue> [job]...",
     "queue move": "queue move <key> <to> [job]...",

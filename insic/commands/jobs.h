@@ -1,0 +1,20 @@
+/* jobs.h - how jobs are listed and shown. Their past runs (queue_runs.c) have the same members. */
+#ifndef INSI_INSIC_COMMANDS_JOBS_H
+#define INSI_INSIC_COMMANDS_JOBS_H
+
+#include "insic/command.h"
+
+int jobs_take_limit(const struct arguments *arguments, uint64_t *out); /* --limit; E_USAGE */
+
+/* Adds up to `limit` items of a list to the empty rows, and calls `prepare` for each. Returns an
+ * error like client_call. */
+int jobs_fetch(struct client *client, struct call call, uint64_t limit,
+               void (*prepare)(json_t *row), json_t *rows, bool *out_has_more);
+
+/* Turns the members of an item into short texts for a table. */
+void jobs_summarize(json_t *item);
+
+/* Prints a line for each of these members that the item has. The list ends with NULL. */
+void jobs_print_members(json_t *item, const char *const *members);
+
+#endif
