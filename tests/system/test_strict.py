@@ -109,7 +109,7 @@ def test_reads_take_their_parameters(api):
         *(f"/{path}?{PAGE}" for path in ("blobs", "blob/iterate/prefix", "queue/list")),
         "/get?key=k&after=0&wait=0",
         "/queue/items?key=k&state=leased&after=&limit=1&values=false&max_bytes=0",
-        "/queue/runs?key=k&after=&limit=1&job=j11100101",
+        "/queue/runs?key=k&after=&limit=1&job=j1110010101",
     ]:
         assert api.call("GET", target + "&consistency=stale", None, STRICT).status in (200, 404)
 
