@@ -100,6 +100,13 @@ def check_stops(three: Cluster, node: Node, words: str, *options: str) -> None:
     assert Path(node.data, "log/identity").read_bytes() == identity
 
 
+def check_replaced(three: Cluster, founder: Node) -> None:
+    """The other nodes serve their old cluster until they meet the new one."""
+    for old in three.followers(founder):
+        old.log.wait_for("cluster_replaced", timeout=30)
+        until(lambda old=old: not old.is_ready(), f"{old.id} stops serving", pause=0.05)
+
+
 @pytest.mark.varied
 @pytest.mark.parametrize("damage", [flip_bit, lose_end, lose_all_entries, lose_identity])
 def test_a_node_rejoins_once_a_day(three: Cluster, damage: Callable[[Node], None]) -> None:
@@ -251,6 +258,8 @@ def test_a_node_whose_data_the_operator_chose_does_not_rejoin(
     chosen.start(options=options)
     with closing(chosen.root()) as client:
         assert expect(client.get(KEYS[0]), 200).data == "paid"
+    if replaces:
+        check_replaced(three, chosen)
 
 
 @long
@@ -361,6 +370,7 @@ def test_the_only_good_copy_survives_a_conflict(three: Cluster, tmp_path: Path) 
     good.start(options=["--found-anew", "--replace-cluster"])
     with closing(good.root()) as client:
         assert {expect(client.get(key), 200).data for key in KEYS} == {"paid"}
+    check_replaced(three, good)
 
 
 def test_a_single_node_keeps_the_map_that_proves_a_loss(cluster: Cluster, node: Node) -> None:
