@@ -81,7 +81,7 @@ def everywhere(call, handler=time_limit, within=LIBRARY):
 def is_idle(db):
     session = db._inner._session
     return not (
-        any(places._holders or places._line for places in (session._calls, session._uploads))
+        any(places._calls or places._line for places in (session._calls, session._uploads))
         or any(batcher._in_flight or batcher._waiting for batcher in session._batchers.values())
         or any(node.open for node in session._cluster.prober._nodes.values())
     )

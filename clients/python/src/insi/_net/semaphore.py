@@ -1,6 +1,5 @@
 """Limits how many calls run at once."""
 
-import threading
 from collections import OrderedDict
 from collections.abc import Callable
 from typing import Any
@@ -13,28 +12,24 @@ class Semaphore:
     """Every call passes one, in the order of arrival.
 
     Those of `threading` and `asyncio` are slower, and lose a place to an interruption. This one
-    knows its holders, so a call can leave without knowing how far it came.
+    knows its calls, so one can leave without knowing how far it came. It has no lock, which a
+    signal's handler could find taken.
     """
 
     def __init__(self, runtime: Runtime, count: int) -> None:
         self._runtime, self._count = runtime, count
-        self._lock: Any = threading.RLock()  # never held across an await
-        self._holders: set[object] = set()
+        self._calls: set[object] = set()  # those that run, and those in the line
         self._line: OrderedDict[object, Mailbox[bool]] = OrderedDict()
 
     async def run(self, call: Callable[..., Coro[T]], *arguments: Any) -> T:
         """This is not a context manager, because an interruption can skip `__aexit__`."""
         park_inherited_task()  # before it takes a place of the child
-        if self._lock._is_owned():  # nobody can leave until this signal's handler returns
-            return await call(*arguments)
-        turn, admission = object(), None
+        turn = object()
         try:
-            with self._lock:
-                if len(self._holders) < self._count:
-                    self._holders.add(turn)
-                else:
-                    admission = self._line[turn] = self._runtime.mailbox()
-            if admission:
+            self._calls.add(turn)
+            if len(self._calls) > self._count:
+                admission = self._line[turn] = self._runtime.mailbox()
+                self._admit()  # another thread may have left meanwhile
                 await admission.get()
             return await call(*arguments)
         finally:
@@ -45,12 +40,18 @@ class Semaphore:
                 raise
 
     def _leave(self, turn: object) -> None:
-        with self._lock:
-            self._holders.discard(turn)
-            if self._line:
-                self._line.pop(turn, None)
-            while self._line and len(self._holders) < self._count:
-                first = next(iter(self._line))
-                self._line[first].put(True)
-                self._holders.add(first)
-                del self._line[first]
+        self._line.pop(turn, None)
+        self._calls.discard(turn)
+        self._admit()
+
+    def _admit(self) -> None:
+        """It chooses the waiter before it counts, so threads that see one free place agree."""
+        while self._line:
+            try:
+                first, admission = next(iter(self._line.items()))
+            except (StopIteration, RuntimeError):  # another thread has changed the line
+                continue
+            if len(self._line) + self._count <= len(self._calls):
+                return
+            admission.put(True)  # first, so that an interruption loses no waiter
+            self._line.pop(first, None)
