@@ -50,7 +50,7 @@ func main() {
 	case mode == "work":
 		work(ctx, db, count, parallel)
 	case mode == "holds" && len(os.Args) > 4:
-		job, holds := must(db.Queue("held").Pop(ctx, 0)), (*insi.Tx).HoldsJobUnordered
+		job, holds := must(db.Queue("held").Pop(ctx, 0)), holdsUnordered
 		if os.Args[4] == "1" {
 			holds = (*insi.Tx).HoldsJob
 		}
@@ -65,6 +65,11 @@ func main() {
 		log.Fatalf("unknown mode %q", mode)
 	}
 	fmt.Printf("{\"seconds\":%f}\n", time.Since(began).Seconds())
+}
+
+// holdsUnordered also compiles with the library of 1.0.0, which lacks the method.
+func holdsUnordered(tx *insi.Tx, job *insi.Job) *insi.Tx {
+	return any(tx).(interface{ HoldsJobUnordered(*insi.Job) *insi.Tx }).HoldsJobUnordered(job)
 }
 
 func repeat(count int64, parallel int, call func()) {
