@@ -37,6 +37,7 @@ TESTS = Path(os.path.relpath(os.environ.get("INSI_TEST_FOLDER") or Path(__file__
 PYTEST = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
 VARIABLES = re.compile(r"INSI_(BUILD|RELEASES|TEST_\w+)")
 SHOWN_LINES = 120  # of one failure; the log has the rest
+CAUSE_CHARACTERS = 600
 LIMIT = float(os.environ.get("INSI_TEST_SUITE_SECONDS", "inf"))
 HUNG = "was killed at its time limit"
 
@@ -53,6 +54,12 @@ class Failure:
     text: str
     replay: list[str]
     is_duration: bool = False  # and nothing else
+
+    def cause(self) -> str:
+        """One line, for the end of a run whose earlier output may be cut."""
+        lines = self.text.strip().splitlines()
+        errors = [line[1:].strip() for line in lines if line.startswith("E ")]  # pytest's mark
+        return " ".join(errors or lines[-1:])[:CAUSE_CHARACTERS]
 
 
 @dataclasses.dataclass
@@ -197,7 +204,7 @@ def run_suite(folder: Path, kind: str, name: str, arguments: list[str]) -> int:
     notes += describe_skipped(result.skipped)
 
     counts = [result.passed, len(result.failures), len(result.skipped)]
-    failed = [failure.test for failure in result.failures]
+    failed = {failure.test: failure.cause() for failure in result.failures}
     seconds = time.monotonic() - begun
     summary = {
         "counts": counts,
@@ -244,7 +251,11 @@ def print_total(folders: list[Path]) -> None:
         for name, suite in suites
         for test, missed in suite["repeated"].items()
     ]
-    failures = [f"failed in {name}: {test}" for name, suite in suites for test in suite["failed"]]
+    failures = [
+        f"failed in {name}: {test} ({cause})"
+        for name, suite in suites
+        for test, cause in suite["failed"].items()
+    ]
     for line in repeats + failures:
         print(line)
     if suites:

@@ -64,7 +64,7 @@ def test_a_fault_fails_the_run_and_names_its_replay(tmp_path, kind, name):
     assert run.returncode == 1, run.stdout + run.stderr
     assert any(line.startswith("replay: ") and name in line for line in run.stdout.splitlines())
     total = report(tmp_path)
-    assert re.search("^failed in planted: ", total, re.MULTILINE)
+    assert re.search(r"^failed in planted: .* \(.+\)$", total, re.MULTILINE)
     assert ("repeated in planted: " in total) == (name == "slow_always")
 
 
