@@ -231,12 +231,18 @@ def test_with_little_shared_memory_the_files_are_in_tmpdir():
     def run(tmpdir):
         return inside.run("env", f"TMPDIR={tmpdir}", INSIC, "test", "--", "ls", tmpdir, timeout=90)
 
+    long = "/mnt/" + "x" * 80
     with Namespace() as inside:
-        for folder, size in ("/dev/shm", "1023m"), ("/mnt", "512m"):
-            inside.run(
-                "mount", "-t", "tmpfs", "-o", f"size={size}", "none", folder
-            ).check_returncode()
+        for folder, size in ("/dev/shm", "1023m"), ("/mnt", "512m"), ("/mnt/small", "64m"):
+            options = f"size={size},X-mount.mkdir"
+            inside.run("mount", "-t", "tmpfs", "-o", options, "none", folder).check_returncode()
+        inside.run("mkdir", long).check_returncode()
         assert run("/mnt").stdout.startswith("insi-test.")
-        missing = run("/mnt/missing")
-        assert missing.returncode == 1 and "create a folder in /mnt/missing" in missing.stderr
-        assert inside.run("find", "/mnt", "/dev/shm", "-mindepth", "1").stdout == ""
+        for tmpdir, text in [
+            ("/mnt/missing", "cannot create a folder in /mnt/missing"),
+            ("/mnt/small", "too little free space"),
+            (long, "set a shorter TMPDIR"),
+        ]:
+            refused = run(tmpdir)
+            assert (refused.returncode, refused.stdout) == (1, "") and text in refused.stderr
+        assert inside.run("find", "/mnt", "/dev/shm", "-name", "insi*").stdout == ""

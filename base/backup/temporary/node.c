@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/backup/rescue.h"
+#include "base/ballast.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "base/file.h"
@@ -341,6 +342,13 @@ static int temporary_rescue(struct temporary_node *node, const char *source, con
     }
 }
 
+static int temporary_explain_delay(struct temporary_node *node)
+{
+    const char *log = temporary_read_log(node), *line = strrchr(log, '\n');
+    return temporary_fail(node, "the temporary node is not ready after %d s; its log ends with: %s",
+                          TEMPORARY_TESTS_START_S, line ? line + 1 : log);
+}
+
 static int temporary_await_empty(struct temporary_node *node)
 {
     const uint64_t deadline_ms = clock_boot_ms() + TEMPORARY_TESTS_START_S * UINT64_C(1000);
@@ -349,8 +357,7 @@ static int temporary_await_empty(struct temporary_node *node)
         (void)poll(NULL, 0, TEMPORARY_TESTS_POLL_MS);
         error = temporary_node_check(node);
         if (error == 0 && clock_boot_ms() >= deadline_ms)
-            error = temporary_fail(node, "the temporary node is not ready after %d s: %s",
-                                   TEMPORARY_TESTS_START_S, temporary_read_log(node));
+            error = temporary_explain_delay(node);
     }
     return error;
 }
@@ -442,10 +449,18 @@ int temporary_node_start_for_tests(struct temporary_node *node)
         return temporary_fail_file(node, "create a folder in", node->folder.parent);
     if (spawn_find_beside(node->insid, proc_program(PROC_SUPERVISOR)) != 0)
         return temporary_fail_file(node, "run", node->insid);
+    uint64_t free_bytes, total_bytes;
+    if (path_space(node->folder.path, &free_bytes, &total_bytes) == 0 &&
+        free_bytes < path_disk_floor(total_bytes) + BALLAST_BYTES) /* it would refuse writes */
+        return temporary_fail(node, "%s has too little free space for a node; set TMPDIR",
+                              node->folder.parent);
     for (unsigned tries = 1;; tries++) { /* a program may bind a reserved port by its number */
         const int error = temporary_start_empty(node);
-        if (error == 0 || tries == TEMPORARY_TESTS_TRIES ||
-            !strstr(temporary_read_log(node), "cannot listen on"))
+        const char *log = error != 0 ? temporary_read_log(node) : "";
+        if (strstr(log, "set runDir"))
+            return temporary_fail(node, "the path %s is too long for sockets; set a shorter TMPDIR",
+                                  node->folder.parent);
+        if (tries == TEMPORARY_TESTS_TRIES || !strstr(log, "cannot listen on"))
             return error;
         temporary_kill(node);
     }
