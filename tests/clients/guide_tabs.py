@@ -20,7 +20,7 @@ SOURCE = Path(binaries.SOURCE)
 PAGES = [
     *("clients", "values", "transactions", "locks", "watch", "events", "blobs", "tenants"),
     *("jobs", "retries", "poison-jobs", "job-order", "schedules", "job-results"),
-    *("queue-limits", "consumer-groups", "tracing", "redis", "progress", "fan-out"),
+    *("queue-limits", "consumer-groups", "tracing", "redis", "progress", "fan-out", "past-runs"),
 ]
 CODE = r"(?:(?!```).*\n)*"
 TABS = rf"```python\n(?P<python>{CODE})```\n\n```ts\n(?P<js>{CODE})```\n\n```go\n(?P<go>{CODE})```"
@@ -56,6 +56,7 @@ OWN_CODE = {
         "write_page": "import time\ndef write_page(page): print(page); time.sleep(1)",
         "generate(": "generate = iter",
         "call_api": "call_api = int",
+        "invoice_job": "import os\ninvoice_job = os.environ['JOB']",
         "price_of": "def price_of(order): return int(order) * 10",
         "otel": "from opentelemetry import trace; from opentelemetry.sdk.trace import TracerProvider"
         "\ntrace.set_tracer_provider(TracerProvider())",
@@ -67,6 +68,7 @@ OWN_CODE = {
         " new Promise((end) => { console.log(page); setTimeout(end, 1000); });",
         "generate(": "const generate = (text: string) => [...text];",
         "callApi": "const callApi = Number;",
+        "invoiceJob": "const invoiceJob = process.env.JOB!;",
         "priceOf": "const priceOf = (order: string) => Number(order) * 10;",
         "otel": 'import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";'
         "new NodeTracerProvider().register();",
@@ -78,6 +80,7 @@ OWN_CODE = {
         "generate(": "generate := func(text string) func(func(string) bool) {"
         ' return strings.SplitSeq(text, "") }',
         "callAPI": "callAPI := func(status string) int { return must(strconv.Atoi(status)) }",
+        "invoiceJob": 'invoiceJob := os.Getenv("JOB")',
         "priceOf": "priceOf := func(o string) int64 { return int64(must(strconv.Atoi(o))) * 10 }",
         "otel": "otel.SetTracerProvider(trace.NewTracerProvider())",
     },

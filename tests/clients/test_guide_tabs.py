@@ -353,6 +353,29 @@ def _(example: Example, api: Client) -> None:
     assert example.run(1) == "6\n"
 
 
+@checks("Keeping runs")
+def _(example: Example, api: Client) -> None:
+    example.start()
+    assert listed(api, "invoices")["keep_runs"] == 7 * 86400
+    fill(api, "invoices", 7)
+    until(lambda: lengths(api, "invoices") == (0, 0, 0), "the invoice is sent", 30)
+    last, *_, first = api.get_path("/queue/runs", key="invoices").data
+    assert last["outcome"] == "completed" and "the mail server is down" in first["error"]
+
+
+@checks("Did this job run?")
+def _(example: Example, api: Client) -> None:
+    example.shell.run("insic queue new invoices --keep-runs 7d --lease 10m")
+    for value in "another", "invoice 7":
+        job = expect(api.push("invoices", value), 200).json["job"]
+        for settle in api.nack, api.ack:
+            expect(settle("invoices", api.pop("invoices").json["id"]), 200)
+    assert example.run(JOB=job) == "2 completed\n1 failed\n"
+    assert "completed" in example.shell.run(f"insic queue runs invoices {job}")
+    example.shell.run(f"insic queue again invoices {job}")
+    assert api.queue_peek("invoices").json["value"] == "invoice 7"
+
+
 @checks("Concurrency limit")
 def _(example: Example, api: Client) -> None:
     example.start()
