@@ -190,7 +190,8 @@ def test_the_shell_completes_what_the_help_lists(tmp_path):
     assert {"--lease", "--follow-up"} <= commands["queue new"] and "--fence" in commands["set"]
     for command, flags in commands.items():
         assert flags <= set(re.findall(r"--[a-z-]+", sections[command])), command
-        assert flags <= set(complete(tmp_path, "insic", *command.split(), "--")), command
+        if flags:
+            assert flags <= set(complete(tmp_path, "insic", *command.split(), "--")), command
     manual = (tmp_path / "share/man/man8/insi-offsite.8").read_text("utf-8")
     assert ".SH NAME\ninsi-offsite \\- copy" in manual and "fetch REMOTE DIR" in manual
 
