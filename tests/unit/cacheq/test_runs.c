@@ -127,11 +127,36 @@ Test(runs, only_the_preview_of_a_text_ends_with_a_whole_character)
     cr_assert_eq(run_of(slice_of(value, sizeof(value)), "").value.len, 1024);
 }
 
+Test(runs, the_share_counts_all_texts_of_a_run_and_its_job_drops_the_consumer)
+{
+    struct command push_one = command_for(COMMAND_QUEUE_PUSH_OPTIONS, "q");
+    struct command take_one = command_for(COMMAND_QUEUE_TAKE_OPTIONS, "q");
+    struct popped item;
+    push_one.value = slice_text("value");
+    push_one.headers = slice_text("{\"a\":\"b\"}");
+    push_one.order_key = slice_text("key");
+    take_one.lease_ms = LEASE_MS;
+    take_one.consumer = slice_text("web1");
+    cr_assert_eq(apply(&push_one), 0);
+    const uint64_t used_bytes = cacheq.used_bytes;
+    cr_assert_eq(apply(&take_one), 0);
+    struct slice detail = buf_slice(&applier.result.detail);
+    cr_assert(popped_next(&detail, &item));
+    struct command fail = settle_command(COMMAND_QUEUE_NACK_ERROR, "q", &item.id, 1);
+    fail.error = slice_text("no mail");
+    cr_assert_eq(apply(&fail), 0);
+    cr_assert_eq(cacheq.used_bytes, used_bytes + fail.error.len);
+    cr_assert_eq(cacheq.runs_bytes, 160 + push_one.value.len + push_one.headers.len +
+                                        push_one.order_key.len + take_one.consumer.len +
+                                        fail.error.len);
+}
+
 Test(runs, an_ack_of_1000_large_jobs_keeps_4_mib_and_no_transaction_is_too_large_for_it)
 {
     static struct lease_id ids[1000];
+    const char *headers = "{\"a\":\"b\"}";
     for (unsigned i = 0; i < 1000; i++) {
-        add(&scope, "q", slice_text(long_text(16384)), "");
+        add(&scope, "q", slice_text(long_text(16384 - strlen(headers))), headers);
         struct command take_one = command_for(COMMAND_QUEUE_TAKE, "q");
         struct popped item;
         take_one.lease_ms = LEASE_MS;
@@ -141,7 +166,9 @@ Test(runs, an_ack_of_1000_large_jobs_keeps_4_mib_and_no_transaction_is_too_large
         ids[i] = item.id;
     }
     const struct command acks = settle_command(COMMAND_QUEUE_ACK, "q", ids, 1000);
+    applier.effects.copying_bytes = 0;
     cr_assert_eq(apply_together(&acks, 1), 0);
+    cr_assert_eq(applier.effects.copying_bytes, cacheq.runs_bytes, "raft expects that work");
     cr_assert_gt(applier.effects.kept_bytes, 5 << 20);
     cr_assert_eq(applier.effects.kept_bytes - applier.effects.exempt_kept_bytes,
                  1000UL * QUEUE_MOVED_BYTES);
@@ -254,6 +281,17 @@ Test(runs, after_the_limit_was_lowered_a_run_frees_only_its_own_bytes_and_the_sw
     cr_assert_eq(cacheq.runs_bytes, 10000);
 }
 
+Test(runs, tenants_of_equal_size_share_the_loss_when_the_limit_is_lowered)
+{
+    cr_assert_eq(keep(&other_scope, "q", HOUR_MS), 0);
+    complete(&scope, "q", 100, 200);
+    complete(&other_scope, "q", 100, 200);
+    limit_bytes = 8UL * 20000;
+    cr_assert_eq(keep(&scope, "q", HOUR_MS), 0); /* it carries the limit */
+    cr_assert_eq(sweep_runs(), 1);
+    cr_assert(kept_in(&scope, "q").count == 50 && kept_in(&other_scope, "q").count == 50);
+}
+
 Test(runs, a_run_that_exceeds_the_whole_share_evicts_nothing)
 {
     limit_bytes = 8UL * 1000;
@@ -274,6 +312,13 @@ Test(runs, those_of_a_deleted_queue_vanish_at_once_and_are_swept_in_steps)
     cr_assert_eq(count(cacheq.runs), 2501);
     cr_assert_eq(sweep_runs(), 3);
     cr_assert(count(cacheq.runs) == 1 && count(cacheq.run_jobs) == 1);
+}
+
+Test(runs, large_ones_are_swept_a_mib_at_a_time)
+{
+    complete(&scope, "q", 200, 16000);
+    cr_assert_eq(queue_delete("q"), 0);
+    cr_assert_eq(sweep_runs(), 4);
 }
 
 Test(runs, a_busy_queue_is_swept_once_in_ten_seconds_and_an_empty_one_never)
