@@ -165,6 +165,23 @@ def test_the_next_run_removes_a_folder_whose_keeper_was_killed_too(insic):
         assert kept.folder.exists()
 
 
+def test_a_folder_of_the_user_with_such_a_name_stays(insic, tmp_path):
+    with started() as process:
+        session = serving(process)
+        (log,) = [each.name for each in session.folder.glob("*log")]
+    own, link = (session.folder.with_name(f"insi-test.{os.urandom(3).hex()}") for _ in range(2))
+    with ExitStack() as stack:
+        own.mkdir(0o700)  # as by mktemp -d
+        stack.callback(shutil.rmtree, own, ignore_errors=True)
+        link.symlink_to(tmp_path)
+        stack.callback(link.unlink, missing_ok=True)
+        files = own / "log", own / "cluster.yaml", link / log
+        for file in files:
+            file.touch()
+        assert insic("test", "--", "true").status == 0
+        assert [file for file in files if not file.exists()] == []
+
+
 @pytest.mark.parametrize("command", [(), ("sh", "-c", "echo running; cat; exit 5")])
 def test_the_death_of_the_node_is_reported(command):
     with started(*command) as process:

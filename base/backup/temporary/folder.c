@@ -27,6 +27,7 @@
 
 #define FOLDER_TESTS_NAME "insi-test."
 #define FOLDER_TESTS_RANDOM "XXXXXX"
+#define FOLDER_TESTS_LOG "insi-temporary-node.log" /* no folder of the user has such a file */
 #define FOLDER_TESTS_MEMORY "/dev/shm"
 #define FOLDER_TESTS_MEMORY_BYTES (1u << 30)
 
@@ -53,7 +54,7 @@ static int folder_init_for_tests(struct temporary_folder *folder, const char *pa
     int error = path_absolute(folder->parent, parent);
     error = error != 0 ? error : path_set(folder->path, folder->parent, name);
     error = error != 0 ? error : path_set(folder->run, folder->parent, name);
-    error = error != 0 ? error : path_set(folder->log, folder->path, "log");
+    error = error != 0 ? error : path_set(folder->log, folder->path, FOLDER_TESTS_LOG);
     if (error == E_TOO_LARGE)
         errno = ENAMETOOLONG;
     return error != 0 ? E_IO : 0;
@@ -185,7 +186,7 @@ int temporary_folder_open(struct temporary_folder *folder, const struct config *
     return folder_start_keeper(folder);
 }
 
-/* The owner of a folder without a log may be about to take its lock. */
+/* A folder without the log is the user's own, or its owner is about to take its lock. */
 static void folder_sweep_test(const char *parent, const char *name)
 {
     struct temporary_folder folder;
