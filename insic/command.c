@@ -296,7 +296,8 @@ const struct insic_command command_table[] = {
      .run = command_queue_runs},
     {"queue again", "<key> <job>", TOKEN,
      "push a completed job again, as a new job\n"
-     "It gets the value, headers, priority and order key of the past run, and is in no batch.",
+     "It gets the value, headers, priority and order key of the past run, and is in no batch.\n"
+     "The queue must keep its runs; see 'queue runs'. For a dead letter, use 'queue retry'.",
      .run = command_queue_again},
     {"queue schedules", "<key>", TOKEN,
      "list the cron schedules of a queue\n"

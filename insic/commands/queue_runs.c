@@ -42,7 +42,8 @@ static void runs_report_oldest(struct client *client, const char *key, json_t *p
     (void)command_find_queue(client, key, &refusal, &queue);
     if (queue && !json_object_get(queue, "keep_runs"))
         print_error("Note",
-                    "the queue keeps no runs; 'insic queue new --keep-runs 7d' turns that on");
+                    "the queue keeps no runs; 'insic queue new %s --keep-runs 7d' turns that on",
+                    key);
     else
         print_error("Note", "the queue has no runs now");
     json_decref(queue);

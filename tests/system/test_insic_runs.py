@@ -48,7 +48,7 @@ def test_the_setting_is_shown_kept_and_removed(jobs, api):
     assert "KEEP-RUNS" not in jobs("list", "q").text
     for words, status in (["runs", "q"], 0), (["runs", "q", job], 1), (["again", "q", job], 1):
         run = jobs(*words)
-        assert run.status == status and "--keep-runs 7d' turns that on" in run.error
+        assert run.status == status and "new q --keep-runs 7d' turns that on" in run.error
 
 
 def test_the_list_is_short_and_the_story_of_a_job_is_whole(jobs, api):
