@@ -434,6 +434,18 @@ def test_jest_with_its_default_settings(variables, tmp_path):
         assert "2 passed" in run(*jest, folder=tmp_path, CLOSED=closed.url, **variables)
 
 
+@pytest.mark.long
+def test_the_testing_guide_with_jest(project):
+    options = {"target": "es2022", "module": "nodenext", "isolatedModules": True}
+    files = {"tsconfig.json": json.dumps({"compilerOptions": options})}
+    for block in scripts("guide/testing.md", "ts") + scripts("guide/testing.md", "js"):
+        files[block.split()[1]] = block.replace('"vitest"', '"@jest/globals"')
+    make_project(project.folder, files, "jest@30.5.2", "ts-jest@29.4.16", "typescript@5.9.3")
+    jest = "node_modules/.bin/jest", "--no-watchman", "--cacheDirectory=cache"
+    printed = project.run(*jest, "--testTimeout=120000")
+    assert "3 passed" in printed and "did not exit" not in printed
+
+
 PAGE = """
     import { db } from "@/db";
     export default async () => <p>{`price ${(await db.get("price")).text}`}</p>;

@@ -54,3 +54,9 @@ def test_the_examples_pass(project, words, path):
     )
     assert f" {10 if words else 13} passed" in printed
     assert ("django: version" in printed) == bool(path)
+
+
+def test_a_plugin_imports_the_application_before_conftest(project):
+    project.copy_blocks("python")
+    printed = project.run(sys.executable, "-m", "pytest", "-p", "shop", "test_shop.py")
+    assert " 3 passed" in printed
