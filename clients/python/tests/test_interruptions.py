@@ -20,6 +20,7 @@ import insi.aio
 from insi._adapters.deletions import PendingDeletions
 from insi._net.request import Answer, Request
 from insi._net.runtime import NetworkError
+from insi._net.semaphore import Semaphore
 from insi._net.threads import run
 
 LIBRARY = os.path.dirname(insi.__file__)
@@ -159,10 +160,29 @@ def test_threads_that_wait_for_a_connection_get_that_of_an_interrupted_call(monk
     done, within = threading.Event(), f"{LIBRARY}/_net/semaphore.py"
     with insi.connect() as db, ThreadPoolExecutor() as threads:
         others = [threads.submit(read) for _ in range(2)]
-        for point in [*range(20)] * 3:
-            interrupt(lambda: db.get("k"), point, time_limit, within)
-        done.set()
+        try:
+            for point in [*range(20)] * 3:
+                interrupt(lambda: db.get("k"), point, time_limit, within)
+        finally:
+            done.set()
         assert [other.result(30) for other in others] == [None, None] and is_idle(db)
+
+
+def test_an_interrupted_call_raises_and_leaves_its_place_to_a_waiter(db, monkeypatch):
+    async def meet_a_waiter():
+        places._calls.add("waiter")
+        places._line["waiter"] = admission
+
+    def call():
+        places._calls.clear()
+        run(places.run(meet_a_waiter))
+
+    monkeypatch.setitem(globals(), "TimeLimit", RuntimeError)  # as a changed line raises
+    runtime = db._inner._session.runtime
+    places, admission = Semaphore(runtime, 1), runtime.mailbox()
+    for place in everywhere(call, within=f"{LIBRARY}/_net/semaphore.py"):
+        assert not places._line and (not places._calls or run(admission.get(0))), place
+        admission = runtime.mailbox()
 
 
 def test_an_interrupted_pause_does_not_block_later_ones(db):

@@ -49,8 +49,12 @@ class Semaphore:
         while self._line:
             try:
                 first, admission = next(iter(self._line.items()))
-            except (StopIteration, RuntimeError):  # another thread has changed the line
-                continue
+            except StopIteration:
+                return
+            except RuntimeError as error:
+                if str(error).startswith("OrderedDict"):  # another thread has changed the line
+                    continue
+                raise  # from a signal's handler
             if len(self._line) + self._count <= len(self._calls):
                 return
             admission.put(True)  # first, so that an interruption loses no waiter
