@@ -117,6 +117,9 @@ def test_a_queue_says_how_to_keep_runs_and_its_settings_do_it(console, api, toke
     console.fill("Keep runs", "32d")
     console.click("Save")
     console.wait_text("keep_runs", "dialog .notice")
+    console.fill("Keep runs", "14")  # as seconds, it would delete the runs of two weeks
+    console.click("Save")
+    console.wait_text("“Keep runs” must be a time with a unit", "dialog .notice")
     console.fill("Keep runs", "7d")
     console.confirm("Save", "Saved.")
     assert api.get_path("/queue/list").data[0]["keep_runs"] == 7 * 86400

@@ -63,6 +63,16 @@ function readRateLimit(limit, per) {
   throw new Error("A rate limit needs both “Rate limit” and “Per”, such as 10 per 1m.");
 }
 
+/**
+ * A shorter time deletes runs, so a number that was meant as days must not count as seconds.
+ * @param {HTMLInputElement} control
+ */
+function readKeepRuns(control) {
+  if (!Number(control.value)) return secondsIn(control) ?? 0;
+  control.focus();
+  throw new Error("“Keep runs” must be a time with a unit, such as 12h or 7d.");
+}
+
 /** @param {Context} context @param {Partial<Queue>} queue */
 function settingsFields(context, queue) {
   const { lease, max_attempts, max_leased, dead, topics = [], order_by_topic = false } = queue;
@@ -115,7 +125,7 @@ function settingsFields(context, queue) {
       ...readRateLimit(fields.rate, fields.per),
       ...(isChanged(fields.length) && { max_length: countIn(fields.length) ?? 0 }),
       ...(isChanged(fields.expiry) && { expire_after: secondsIn(fields.expiry) ?? 0 }),
-      ...(isChanged(fields.runs) && { keep_runs: secondsIn(fields.runs) ?? 0 }),
+      ...(isChanged(fields.runs) && { keep_runs: readKeepRuns(fields.runs) }),
       ...(fields.byTopic.checked !== order_by_topic && { order_by_topic: !order_by_topic }),
       // The server takes `max_attempts` only with `dead`.
       ...((isChanged(fields.attempts) || isChanged(fields.dead)) &&
