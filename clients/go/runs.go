@@ -66,18 +66,18 @@ func (r listedRun) run() (Run, error) {
 	return run, err
 }
 
-// RunsOptions are the options of [Queue.Runs].
-type RunsOptions struct {
-	Job string // only the runs of the job with this id
-}
-
 // Runs yields the past runs of a queue with [WithKeepRuns], the newest first. Old runs make space for
 // new ones, so a job without runs may have run before [Queue.OldestRun]. An error is the last item.
-func (q *Queue) Runs(ctx context.Context, options RunsOptions) iter.Seq2[Run, error] {
-	query := url.Values{"key": {q.name}}
-	if options.Job != "" {
-		query.Set("job", options.Job)
-	}
+func (q *Queue) Runs(ctx context.Context) iter.Seq2[Run, error] {
+	return q.runs(ctx, url.Values{"key": {q.name}})
+}
+
+// RunsOfJob is like [Queue.Runs] for the job with this id. An empty id is an [ErrBadRequest].
+func (q *Queue) RunsOfJob(ctx context.Context, id string) iter.Seq2[Run, error] {
+	return q.runs(ctx, url.Values{"key": {q.name}, "job": {id}})
+}
+
+func (q *Queue) runs(ctx context.Context, query url.Values) iter.Seq2[Run, error] {
 	return convert(pagesAt[listedRun](ctx, q.client, needsRuns, "/queue/runs", query), listedRun.run)
 }
 

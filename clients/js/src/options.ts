@@ -99,6 +99,8 @@ export function pickOptions(call: string, given: unknown, names: readonly string
     if (name === "headers" && value && !Object.hasOwn(options, name)) {
       // A request passes for { signal }, but its cookies must not end up in a job.
       warnOnce(`${call} ignores inherited headers,`, "such as those of a request");
+    } else if (name === "job" && name in options) {
+      picked[name] = value ?? ""; // The server refuses that. A failed lookup must not select all.
     } else if (value === null && name === "ifAbsent") {
       warnOnce(`${call} takes ifAbsent: null as false,`, "and replaces a blob that exists");
     } else if (value === null) {

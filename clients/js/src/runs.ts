@@ -5,7 +5,7 @@ import type { CallOptions, Transport } from "./transport.js";
 import { decode, Payload, type Value } from "./value.js";
 
 export interface RunsOptions extends CallOptions {
-  /** Only the runs of the job with this id. */
+  /** Only the runs of the job with this id. For those of all jobs, leave it out. */
   job?: string | undefined;
 }
 

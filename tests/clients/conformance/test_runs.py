@@ -22,7 +22,7 @@ def test_the_runs_of_a_job_tell_its_story(db, api):
     expect(api.post("/queue/nack", {"key": "jobs", "id": first["id"], "error": "no paper"}), 200)
     jobs.open("queue.pop")("job.ack")
 
-    completed, failed = jobs("queue.runs", id=job)
+    completed, failed = jobs("queue.runs_of_job", id=job)
     pushed |= {"job": job, "size": 7}
     assert (pushed | {"outcome": "completed", "attempt": 2}).items() <= completed.items()
     assert (pushed | {"outcome": "failed", "attempt": 1}).items() <= failed.items()
@@ -36,6 +36,13 @@ def test_the_runs_of_a_job_tell_its_story(db, api):
     assert {"job": other, "outcome": "removed", "attempt": 0}.items() <= removed.items()
     assert removed["value"] == ""
     assert removed["ended_ago"] <= jobs("queue.oldest_run") < PATIENCE
+
+
+@pytest.mark.parametrize("missing", [None, "", "no id"])
+def test_a_missing_id_does_not_get_the_runs_of_other_jobs(db, missing):
+    jobs = db.open("queue", name="jobs", keep_runs=WEEK)
+    jobs("queue.remove", ids=[jobs("queue.push", value="a")])
+    assert names("job", jobs.fails("queue.runs_of_job", "BadRequest", id=missing))
 
 
 def test_bytes_stay_bytes_and_a_large_value_has_a_preview(db):
@@ -68,7 +75,6 @@ def test_the_setting_is_stored_shown_and_removed(db):
     db.open("queue", name="jobs", lease=60)("queue.create")
     assert db("queues", prefix="jobs")[0]["keep_runs"] == WEEK, "no option, no change"
     assert len(jobs("queue.runs")) == 1
-    assert names("job", jobs.fails("queue.runs", "BadRequest", id="no id"))
     db.open("queue", name="jobs", keep_runs=0)("queue.create")
     assert db("queues", prefix="jobs")[0].get("keep_runs") is None
     assert jobs("queue.runs") == []

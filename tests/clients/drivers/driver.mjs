@@ -32,6 +32,7 @@ const eventOut = ({ topic, data }) => ({
   ...(data instanceof Uint8Array ? base64(data) : { data }),
 });
 const itemOut = (item) => item && { ...recordOut(item), value: item.value && valueOut(item.value) };
+const runOut = (run) => ({ ...itemOut(run), preview: run.preview && valueOut(run.preview) });
 const snakeCase = (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 const recordOut = (record) =>
   record && Object.fromEntries(Object.entries(record).map(([k, v]) => [snakeCase(k), v]));
@@ -255,11 +256,8 @@ const OPERATIONS = {
   "queue.items": (queue, a) =>
     collect(queue.items(a.state, { values: a.values, orderKey: a.order_key }), itemOut),
   "queue.item": async (queue, a) => itemOut(await queue.item(a.id)),
-  "queue.runs": (queue, a) =>
-    collect(queue.runs({ job: a.id }), (run) => ({
-      ...itemOut(run),
-      preview: run.preview && valueOut(run.preview),
-    })),
+  "queue.runs": (queue) => collect(queue.runs(), runOut),
+  "queue.runs_of_job": (queue, a) => collect(queue.runs({ job: a.id ?? undefined }), runOut),
   "queue.oldest_run": (queue) => queue.oldestRun(),
   "queue.retry": (queue, a) => queue.retry(a.ids),
   "queue.move": (queue, a) => queue.move(a.to, a.ids),

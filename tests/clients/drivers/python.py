@@ -362,6 +362,8 @@ async def perform(request, on, op, arguments):
         case "job.batch":
             return on.batch
         case "queue.runs":
+            return [run async for run in each(on.runs())]
+        case "queue.runs_of_job":
             return [run async for run in each(on.runs(job=arguments.get("id")))]
         case "batch.try_cancel":
             return await done(on.cancel())

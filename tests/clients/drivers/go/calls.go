@@ -428,7 +428,9 @@ func (r request) queue(queue queue, op string) (any, error) {
 			OrderKey: r.OrderKey}
 		return collect(queue.Items(r.ctx, options), showItem)
 	case "runs":
-		return collect(queue.Runs(r.ctx, insi.RunsOptions{Job: r.ID}), showRun)
+		return collect(queue.Runs(r.ctx), showRun)
+	case "runs_of_job":
+		return collect(queue.RunsOfJob(r.ctx, r.ID), showRun)
 	case "oldest_run":
 		oldest, err := queue.OldestRun(r.ctx)
 		return found(oldest.Seconds(), nil, err)

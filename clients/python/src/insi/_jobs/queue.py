@@ -5,6 +5,7 @@ import functools
 import math
 from collections.abc import AsyncIterator, Iterable, Mapping
 from datetime import timedelta
+from types import EllipsisType
 
 from .. import errors
 from .._background import Background, run_until_signal
@@ -240,13 +241,15 @@ class Queue:
         found = (await self._session.read("/queue/items", key=self.name, job=id or ""))["data"]
         return read_item(found[0], found[0]["state"]) if found else None
 
-    async def runs(self, job: str | None = None) -> AsyncIterator[Run]:
+    async def runs(self, job: str | EllipsisType | None = ...) -> AsyncIterator[Run]:
         """The past runs of a queue with `keep_runs`, or those of one job, the newest first.
 
         Old runs make space for new ones, so a job without runs may have run before `oldest_run`.
         """
         await self._session.need_level(*NEEDS_RUNS)
-        async for run in self._session.pages("/queue/runs", key=self.name, job=job):
+        # The id None, as from a failed lookup, must not select all jobs; the server refuses "".
+        query = {} if job is ... else {"job": job or ""}
+        async for run in self._session.pages("/queue/runs", key=self.name, **query):
             yield read_run(run)
 
     async def oldest_run(self) -> float | None:
