@@ -46,16 +46,15 @@ class Semaphore:
 
     def _admit(self) -> None:
         """It chooses the waiter before it counts, so threads that see one free place agree."""
-        while self._line:
-            try:
-                first, admission = next(iter(self._line.items()))
-            except StopIteration:
-                return
-            except RuntimeError as error:
-                if str(error).startswith("OrderedDict"):  # another thread has changed the line
-                    continue
-                raise  # from a signal's handler
+        while self._line and (first := self._first()):
             if len(self._line) + self._count <= len(self._calls):
                 return
+            turn, admission = first
             admission.put(True)  # first, so that an interruption loses no waiter
-            self._line.pop(first, None)
+            self._line.pop(turn, None)
+
+    def _first(self) -> tuple[object, Mailbox[bool]] | None:
+        """Between `iter` and `next`, another thread could run and change the line."""
+        for first in self._line.items():
+            return first
+        return None
