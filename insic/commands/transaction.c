@@ -75,8 +75,9 @@ static bool transaction_is_default(struct slice value)
            slice_equal(value, slice_text("0")) || slice_equal(value, slice_text("{}"));
 }
 
-/* Returns the level of the fields of jobs that an older server would ignore, or 0. *out_needs_strict:
- * a lenient attempt might ignore one of them even at that level. test_openapi.py checks the list. */
+/* Returns the level of the fields of jobs that an older server would ignore, or 0.
+ * *out_needs_strict: a lenient attempt might ignore one of them even at that level.
+ * test_openapi.py checks the list. */
 static json_int_t transaction_level(struct slice body, bool *out_needs_strict)
 {
     static const struct {
