@@ -14,7 +14,7 @@ from insic_tool import Tool
 
 FAILED = pytest.StashKey()
 CLUSTERS = pytest.StashKey()
-MODULE_FIXTURES = {"copy_sides", "shared_chromium", "turns", "arena", "machine", "archive"}
+MODULE_FIXTURES = {"copy_sides", "turns", "arena", "machine", "archive"}
 # These tests keep their nodes on a disk, even if INSI_TEST_TMP is a tmpfs. Their subject is syncs,
 # the page cache or damaged files; or memory, which files on a tmpfs would use up.
 DISK_FIXTURES = {"real_disk", "disk_of", "on_tmpfs", "namespace"}  # the last one hides /dev/shm
@@ -51,8 +51,11 @@ def pytest_collection_modifyitems(items):
             item.add_marker("long")
         if is_quick(item):
             item.add_marker("quick")
+        # One browser at a time. Each takes as much processor time as a whole suite beside it.
+        if "shared_chromium" in item.fixturenames:
+            item.add_marker(pytest.mark.xdist_group("browser"))
         # Costly fixtures of a module are made once, in one process.
-        if MODULE_FIXTURES & set(item.fixturenames):
+        elif MODULE_FIXTURES & set(item.fixturenames):
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
     # The long ones first, or the last minute belongs to one process.
     items.sort(key=lambda item: not any(map(item.get_closest_marker, ("slow", "xdist_group"))))
