@@ -3,7 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "leasing.h"
+#include "base/version.h"
+#include "steering.h"
 
 TestSuite(bounds, .init = leasing_init, .fini = caching_fini, .timeout = 120);
 
@@ -53,6 +54,31 @@ Test(bounds, a_pop_may_bury_the_largest_item_and_get_another)
     caching_commit();
     cr_assert_str_eq(lengths("q"), "0 1 0");
     cr_assert_str_eq(lengths("dead"), "0 1 0");
+    free(largest);
+}
+
+/* A transaction is not charged for the first two, and is judged only after the third. */
+Test(bounds, a_handover_a_timer_and_a_push_may_each_give_out_a_large_item)
+{
+    const char *const keys[] = {"paused", "delayed", "empty"};
+    struct command calls[] = {pause_command(keys[0], false),
+                              command_for(COMMAND_QUEUE_LENGTH, keys[1]),
+                              command_for(COMMAND_QUEUE_PUSH, keys[2])};
+    raise_to(TIMERS_LEVEL);
+    make_largest();
+    largest[LIMIT_BODY_MAX - 1024] = '\0'; /* the transaction must fit a body */
+    calls[2].value = slice_text(largest);
+    for (unsigned i = 0; i < 3; i++)
+        cr_assert_eq(queue_new(keys[i]), 0);
+    set_paused(keys[0], true);
+    cr_assert_eq(push(keys[0], largest), 0);
+    cr_assert_eq(push_later(keys[1], largest, 1000), 0);
+    for (unsigned i = 0; i < 3; i++)
+        (void)wait_to_take(SESSION_A, keys[i], 5000, LEASE_MS);
+    now_ms += 1000;
+    cr_assert_eq(apply_together(calls, 3), E_TRANSACTION_TOO_LARGE);
+    cr_assert_eq(apply_together(calls, 2), 0);
+    cr_assert_eq(applier.effects.deferred_count, 2);
     free(largest);
 }
 
