@@ -55,6 +55,15 @@ def test_the_reason_names_the_mistake_also_in_a_replay(jobs):
         ]
 
 
+def test_a_field_of_the_body_in_the_query(jobs):
+    held = {"lock": "l", "fence": expect(jobs.acquire("l", ttl=600), 200).json["fence"]}
+    target = "/queue/push?key=q&delay=60&trace=1&priority=2"
+    [piped] = results(jobs, "/pipeline", {"call": target, "body": PUSH})
+    for answer in piped["body"], jobs.post(target, PUSH).json, jobs.post(target, PUSH | held).json:
+        assert ignored(answer) == ["delay", "priority"]
+    assert "ignored" not in expect(jobs.post(target, PUSH | {"delay": 1, "priority": 1}), 200).json
+
+
 def test_own_fields_empty_fields_and_errors_get_no_list(jobs):
     own = {"colour": 1, "values": 2, "headers": None, "batch": "", "expiry_delay": 0}
     for answer in (

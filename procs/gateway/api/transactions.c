@@ -510,7 +510,9 @@ static bool transactions_take_calls(struct request *request, struct transaction 
             prefetch_transaction_calls(request, transaction->next, transaction->end);
         request_init_call(&call, request, request->route, transaction->next);
         call.write.is_grouped = request->write.is_grouped;
-        if (!transaction->is_one_write)
+        if (transaction->is_one_write)
+            call.ignored = request->ignored; /* a call does not see the query */
+        else
             call.route = transactions_find_route(&call);
         if (call.route == NULL || !request_pack_call(&call) ||
             !unknown_fields_check_transaction(&call, request) ||

@@ -205,11 +205,25 @@ static void unknown_fields_report_object(struct request *request, const struct j
     }
 }
 
+/* Lists the fields that are only in the query, as in POST /queue/push?delay=60. */
+static void unknown_fields_report_misplaced(struct request *request,
+                                            const struct json_value *object,
+                                            const char *const *taken)
+{
+    if (request->call != NULL || request->http->input.query_at == SIZE_MAX)
+        return; /* it has no parsed query */
+    for (struct slice value; *taken != NULL; taken++) {
+        if (query_find(&request->query, *taken, &value) && json_find(object, *taken) == NULL)
+            ignored_add(request, *taken, "this field belongs in the body, not in the query");
+    }
+}
+
 static void unknown_fields_report_body(struct request *request, const struct json_value *object)
 {
     struct unknown_fields_names taken = {0};
     unknown_fields_list_fields(request, &taken);
     unknown_fields_report_object(request, object, taken.names);
+    unknown_fields_report_misplaced(request, object, taken.names);
     if (request->call != NULL && request->route->kind == ROUTE_READ &&
         unknown_fields_is_among(slice_text("raw"), request->route->other_names) &&
         json_is(json_find(object, "raw"), JSON_KIND_TRUE))
