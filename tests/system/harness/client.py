@@ -6,10 +6,12 @@ bytes that no well-behaved client would send there is raw.py."""
 import http.client
 import json
 import ssl
+import time
 import urllib.parse
 
 NO_JOB = "j100001"  # well-formed, but no item has it
 BASE = "/db/api/v1"
+IDLE_SECONDS = 60  # then it connects again, because a node closes a connection after 75
 
 
 class Dropped(Exception):
@@ -73,6 +75,7 @@ class Client:
             self.connection = http.client.HTTPConnection(host, port, timeout=timeout)
         if connect:
             self.connection._create_connection = connect
+        self.used_at = time.monotonic()
 
     def close(self):
         self.connection.close()
@@ -84,6 +87,8 @@ class Client:
             sent["Authorization"] = f"Bearer {self.token}"
         if body is not None and not isinstance(body, bytes):
             body = json.dumps(body, ensure_ascii=False).encode()
+        if time.monotonic() - self.used_at > IDLE_SECONDS:
+            self.connection.close()
         try:
             self.connection.request(method, base + path, body=body, headers=sent)
             response = self.connection.getresponse()
@@ -94,6 +99,8 @@ class Client:
         except (OSError, http.client.HTTPException) as error:
             self.connection.close()
             raise Dropped(f"{method} {path}: {error!r}") from error
+        finally:
+            self.used_at = time.monotonic()
 
     def get_path(self, path, **parameters):
         return self.call("GET", query(path, **parameters))
