@@ -208,9 +208,13 @@ class Nemesis:
         """No tmpfs has a free byte, and a node starts on one. Clients get on all the same."""
         self.tell("full_tmpfs_everywhere")
         node = self.chance.choice(self.cluster.nodes)
+        for disk, owner in zip(self.tmpfs, self.cluster.nodes):
+            if owner is not node:  # first, because the node falls behind while it is down
+                disk.fill(0)
         assert node.stop() == 0
         for disk in self.tmpfs:
             disk.fill(0)
+        self.tell(f"  {node.id} starts")
         node.start()
         for one in work:
             one.wait_progress()

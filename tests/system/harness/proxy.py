@@ -144,6 +144,9 @@ class Proxies:
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
+            # Linux shares time among sessions first. In that of all tests, the links would be so
+            # slow on a busy machine that a node could not catch up while clients write.
+            start_new_session=True,
         )
         for source, target in self.links():
             port = self.port(source, target)
