@@ -1,4 +1,4 @@
-"""make dist: its libraries run the programs of the READMEs, against its package and its tarball."""
+"""make dist: its package and its tarball run the READMEs' programs, insic test and work --post."""
 
 import re
 import shutil
@@ -24,6 +24,28 @@ CONNECT = """export INSI_ENDPOINT=http://127.0.0.1:8443 PYTHONUNBUFFERED=1
     export INSI_API_KEY=$(insic --root api add {} | sed -n 's/^API Key: *//p'); cd /project;"""
 SALE = """venv/bin/python sale.py >billed &
     until [ -s billed ]; do kill -0 $! || exit; sleep 0.05; done; kill $!; wait $! && cat billed"""
+# The smallest route of `insic work --post`. It prints its port.
+ROUTE = """import http.server, json, os
+
+class Route(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        job = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        if self.headers["Authorization"] != "Bearer " + os.environ["INSI_POST_SECRET"]:
+            return self.send_error(401)
+        bill = {"call": "/append", "key": "billed", "value": job.get("value")}
+        reply = {"outcome": "ready"} if "probe" in job else {"outcome": "done", "do": [bill]}
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(json.dumps(reply).encode())
+
+server = http.server.HTTPServer(("127.0.0.1", 0), Route)
+print(server.server_port)
+server.serve_forever()
+"""
+POST = """export INSI_POST_SECRET=0123456789abcdef; venv/bin/python route.py >port 2>/dev/null &
+    until [ -s port ]; do kill -0 $! || exit; sleep 0.05; done
+    { insic queue new orders && insic queue push orders 'order 9'; } >/dev/null &&
+    insic work orders --burst --post http://127.0.0.1:$(cat port)/jobs; kill $!; insic get billed"""
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -51,6 +73,7 @@ def project(dist, tmp_path_factory):
     (folder / "sale.py").write_text(*scripts("../README.md", "python"))
     (folder / "first.mjs").write_text(scripts("../clients/js/README.md", "ts")[0])
     (folder / "main.go").write_text(scripts("../clients/go/README.md", "go")[0])
+    (folder / "route.py").write_text(ROUTE)
     (folder / "package.json").write_text("{}")
     manual = Path(binaries.SOURCE, "docs/operations/install.md").read_text()
     pip, npm, tar = re.findall(r"(?m)^\| (?:Python|TypeScript|Go) \| `(.*?)`", manual)
@@ -91,3 +114,8 @@ def test_the_programs_of_the_readmes_run(machine, dist, project, server):  # noq
     printed = machine.run(f"{CONNECT.format('js')} {shutil.which('node')} first.mjs")
     assert printed == "hello\n99n\ninvoice for 2 apples\n"
     assert machine.run(f"{CONNECT.format('go')} ./hello") == "hello\n"
+
+    assert machine.run(CONNECT.format("route") + POST) == "order 9\n"
+    # The key is new on the test's node, and stays missing on the one that the variables name.
+    tested = "runuser -u nobody -- insic test -- insic setnx seat taken && insic setnx seat free"
+    assert machine.run(CONNECT.format("tests") + tested) == "OK\nOK\n"
