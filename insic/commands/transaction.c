@@ -1,7 +1,6 @@
 /* transaction.c - transaction. The calls travel as the user wrote them, so that the numbers
  * in an event keep their digits. The server checks each call. */
 #include <string.h>
-#include <sys/param.h>
 
 #include "base/check.h"
 #include "base/error.h"
@@ -75,51 +74,42 @@ static bool transaction_is_default(struct slice value)
            slice_equal(value, slice_text("0")) || slice_equal(value, slice_text("{}"));
 }
 
-/* Returns the level of the fields of jobs that an older server would ignore, or 0.
- * *out_needs_strict: a lenient attempt might ignore one of them even at that level.
- * test_openapi.py checks the list. */
-static json_int_t transaction_level(struct slice body, bool *out_needs_strict)
+/* Returns the level of the fields of jobs that an older server would ignore, or 0. test_openapi.py
+ * checks the list. It omits "max_length", "expire_after" and "no_dead", because scripts for 1.0.0
+ * may send those to an older server, or through a proxy that hides the level. */
+static json_int_t transaction_level(struct slice body)
 {
     static const struct {
         const char *path, *field;
         json_int_t level;
-        bool needs_strict;
-    } newer[] = {{"/queue/push", "priority", JOBS_FIELDS_LEVEL, false},
-                 {"/queue/push", "unique", JOBS_FIELDS_LEVEL, false},
-                 {"/queue/nack", "dead", JOBS_FIELDS_LEVEL, false},
-                 {"/queue/new", "topics", JOBS_FIELDS_LEVEL, false},
-                 {"/queue/push", "order_key", ORDER_KEYS_LEVEL, false},
-                 {"/queue/new", "max_leased", ORDER_KEYS_LEVEL, false},
-                 {"/queue/new", "order_by_topic", ORDER_KEYS_LEVEL, false},
-                 {"/queue/new", "max_length", QUEUE_BOUNDS_LEVEL, false},
-                 {"/queue/new", "expire_after", QUEUE_BOUNDS_LEVEL, false},
-                 {"/queue/new", "no_dead", EXPIRY_LEVEL, false},
-                 {"/queue/push", "headers", HEADERS_LEVEL, true},
-                 {"/events", "headers", HEADERS_LEVEL, true},
-                 {"/queue/push", "expiry_delay", EXPIRY_DELAY_LEVEL, true},
-                 {"/queue/remove", "completed", QUEUE_COUNTERS_LEVEL, true},
-                 {"/queue/new", "rate_limit", RATE_LIMIT_LEVEL, true},
-                 {"/queue/new", "rate_per", RATE_LIMIT_LEVEL, true},
-                 {"/queue/new", "pause_for", RATE_LIMIT_LEVEL, true},
-                 {"/queue/push", "batch", BATCHES_LEVEL, true},
-                 {"/queue/batch/new", "key", BATCHES_LEVEL, true},
-                 {"/queue/batch/seal", "key", BATCHES_LEVEL, true},
-                 {"/queue/batch/cancel", "key", BATCHES_LEVEL, true},
-                 {"/queue/batch/delete", "key", BATCHES_LEVEL, true},
-                 {"/queue/new", "keep_runs", RUNS_LEVEL, true}};
+    } newer[] = {{"/queue/push", "priority", JOBS_FIELDS_LEVEL},
+                 {"/queue/push", "unique", JOBS_FIELDS_LEVEL},
+                 {"/queue/nack", "dead", JOBS_FIELDS_LEVEL},
+                 {"/queue/new", "topics", JOBS_FIELDS_LEVEL},
+                 {"/queue/push", "order_key", ORDER_KEYS_LEVEL},
+                 {"/queue/new", "max_leased", ORDER_KEYS_LEVEL},
+                 {"/queue/new", "order_by_topic", ORDER_KEYS_LEVEL},
+                 {"/queue/push", "headers", HEADERS_LEVEL},
+                 {"/events", "headers", HEADERS_LEVEL},
+                 {"/queue/push", "expiry_delay", EXPIRY_DELAY_LEVEL},
+                 {"/queue/remove", "completed", QUEUE_COUNTERS_LEVEL},
+                 {"/queue/new", "rate_limit", RATE_LIMIT_LEVEL},
+                 {"/queue/new", "rate_per", RATE_LIMIT_LEVEL},
+                 {"/queue/new", "pause_for", RATE_LIMIT_LEVEL},
+                 {"/queue/push", "batch", BATCHES_LEVEL},
+                 {"/queue/batch/new", "key", BATCHES_LEVEL},
+                 {"/queue/batch/seal", "key", BATCHES_LEVEL},
+                 {"/queue/batch/cancel", "key", BATCHES_LEVEL},
+                 {"/queue/batch/delete", "key", BATCHES_LEVEL},
+                 {"/queue/new", "keep_runs", RUNS_LEVEL}};
     struct slice calls, call = {0}, value;
     json_int_t level = 0;
     CHECK(json_text_member(body, "do", &calls));
-    *out_needs_strict = false;
-    while (json_text_next(calls, &call)) {
-        for (size_t i = 0; i < sizeof(newer) / sizeof(newer[0]); i++) {
-            if (!json_text_member(call, newer[i].field, &value) || transaction_is_default(value) ||
-                !transaction_calls_path(call, newer[i].path))
-                continue;
-            level = MAX(level, newer[i].level);
-            *out_needs_strict |= newer[i].needs_strict;
-        }
-    }
+    while (json_text_next(calls, &call))
+        for (size_t i = 0; i < sizeof(newer) / sizeof(newer[0]); i++)
+            if (newer[i].level > level && json_text_member(call, newer[i].field, &value) &&
+                !transaction_is_default(value) && transaction_calls_path(call, newer[i].path))
+                level = newer[i].level;
     return level;
 }
 
@@ -156,8 +146,8 @@ static int transaction_print_result(json_t *result)
 static int transaction_send(struct client *client, const struct buf *body)
 {
     json_t *answer = NULL;
-    bool needs_strict;
-    const json_int_t level = transaction_level(buf_slice(body), &needs_strict);
+    const json_int_t level = transaction_level(buf_slice(body));
+    const bool needs_strict = level >= HEADERS_LEVEL; /* a lenient attempt might ignore the field */
     const struct call call = {.path = "/transaction",
                               .text = body,
                               .level = level,

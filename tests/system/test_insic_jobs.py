@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from fake_server import FakeServer, answer, refusal
+from fake_server import Answer, FakeServer, answer, refusal
 from harness import binaries
 from harness.client import expect
 from harness.wait import until
@@ -512,14 +512,19 @@ def test_unset_fields_of_a_transaction_refuse_nothing(insic, queue):
         assert insic.at(server, "transaction", calls).status == 0
 
 
-def test_a_transaction_keeps_the_bounds_of_a_queue_from_older_servers(insic, queue):
-    call = {"call": "/queue/new", "key": "q"}
-    for field in {"max_length": 5}, {"expire_after": 5}, {"no_dead": True}:
-        with FakeServer(answer(results=[{}]), level=6) as server:
-            run = insic.at(server, "transaction", json.dumps([call | field]))
-        assert run.status == 1 and "UPGRADE_PENDING" in run.error
-        run = insic("transaction", json.dumps([call | field | {"comment": "mine"}]))
-        assert run.status == 0 and "'comment'" in run.error
+@pytest.mark.parametrize("field", [{"max_length": 5}, {"expire_after": 5}, {"no_dead": True}])
+def test_the_bounds_of_a_queue_need_no_level_in_a_transaction(insic, field):
+    calls, (name,) = json.dumps([{"call": "/queue/new", "key": "q"} | field]), field
+    done = answer(results=[{}])
+    with FakeServer(refusal(400, "BAD_REQUEST", f"unknown field '{name}'"), done, level=6) as old:
+        run = insic.at(old, "transaction", calls)
+    assert run.status == 0 and f"'{name}'; the server ignores it" in run.error
+
+    hidden = Answer(403, b"Forbidden")
+    with FakeServer(respond=lambda asked: done if asked.method == "POST" else hidden) as proxy:
+        proxy.health = hidden
+        run = insic.at(proxy, "transaction", calls)
+    assert (run.status, run.text, run.error) == (0, "OK\n", "")
 
 
 def test_a_consumer_passes_its_job_on_while_the_cache_is_full(insic, make_cluster):

@@ -362,6 +362,7 @@ def test_insic_knows_the_level_of_each_field_of_a_transaction(operations, docume
     source = (SOURCE / "insic/commands/transaction.c").read_text()
     rows = re.findall(r'\{"(/[\w/]+)", "(\w+)", (\w+_LEVEL)', source)
     hints = {"consumer", "evict", "follow_up"}  # an older cluster may ignore these
+    hints |= {"max_length", "expire_after", "no_dead"}  # insic of 1.0.0 only warns of these
     wanted = {}
     for path in openapi.transaction_calls(document):
         operation = operations.get(("POST", path), {})
