@@ -188,11 +188,18 @@ static int post_commit(struct post *post, struct route_reply *reply)
     return post_fail(post, reply, work_retry_delay_ms(post->work));
 }
 
-/* The next job gets no probe, because that would take its turn at the rate limiter. */
+static bool post_has_recent_outcome(const struct post *post)
+{
+    return clock_boot_ms() <
+           atomic_load(&post->pool->outcome_ms) + POST_TURN_TIMES * post->work->refusal_ms;
+}
+
+/* The next job gets no probe, because that would take its turn at the rate limiter. But if nothing
+ * passes for long, the slot probes again: jobs that keep returning would hide a stalled queue. */
 static int post_throttle(struct post *post, const struct route_reply *reply)
 {
     post_report_throttling(post, reply);
-    post->is_ready = true;
+    post->is_ready = post_has_recent_outcome(post);
     post->trusted_until_ms = CHILD_NEVER;
     post->rest_until_ms = clock_boot_ms() + POST_REST_MS;
     return work_give_back(post->work, reply->has_delay ? reply->delay_ms : POST_REST_MS);
@@ -259,9 +266,8 @@ static bool post_may_send(struct post *post)
  * nothing passes for long, maintenance has begun meanwhile. */
 static bool post_meets_limiter(struct post *post)
 {
-    const uint64_t until_ms =
-        atomic_load(&post->pool->outcome_ms) + POST_TURN_TIMES * post->work->refusal_ms;
-    return (post->was_unavailable && clock_boot_ms() < until_ms) || post_probe(post) == REPLY_READY;
+    return (post->was_unavailable && post_has_recent_outcome(post)) ||
+           post_probe(post) == REPLY_READY;
 }
 
 static void post_send(struct post *post, struct route_reply *reply)

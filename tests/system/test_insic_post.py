@@ -364,6 +364,22 @@ def test_maintenance_that_began_like_a_rate_limiter_stops_the_pops(work, api, ro
         assert api.queue_length("q").json["length"] >= 4
 
 
+@pytest.mark.slow
+def test_a_lasting_429_lets_the_queue_look_stalled(work, api, route, insic):
+    def ban(_):
+        route.outage = Answer(429)
+        return route.outage
+
+    insic.environment["INSI_TEST_REFUSAL_PATIENCE"] = "1"
+    route.usual = ban
+    fill(api, "v", **ONCE)
+    with work():
+        until(lambda: route.outage, "the ban begins")
+        until(lambda: api.queue_length("q").json["oldest"] > 2, "the job stays ready", 30, 0.2)
+        route.usual, route.outage = DONE, None
+        assert await_drained(api)["completed"] == 1
+
+
 @pytest.mark.parametrize(
     "outage, advice",
     [
