@@ -186,8 +186,9 @@ const char *inquiry_objection(const struct inquiry *inquiry)
     case INQUIRY_UNIDENTIFIED:
         return "a node runs at the peer's address and may have a leader, so nothing was changed. "
                "The handshake with it fails: compare tls and instanceSecret on both nodes, and "
-               "read peer_refused in its log. To replace its cluster in any case, add "
-               "--replace-cluster";
+               "read peer_refused in its log. If only a proxy runs there, stop it. "
+               "--replace-cluster continues in any case, and gives up the newer writes of all "
+               "other nodes";
     case INQUIRY_NOT_ASKED:
         return "cannot ask the other nodes whether they have a leader, so nothing was changed. "
                "Check that this node is stopped, and that it can listen at its raftBinding. To "

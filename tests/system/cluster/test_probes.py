@@ -51,6 +51,7 @@ def test_a_node_with_a_wrong_file_does_not_replace_the_cluster(make_three, tls, 
         run = run_insid(node, *options, stdin=backup)
         assert run.returncode == 1 and event in run.stderr, run.stderr
         assert b"compare tls and instanceSecret" in run.stderr
+        assert b"gives up the newer writes of all other nodes" in run.stderr
 
     check_refused(b"founding_anew_refused", "--found-anew")
     shutil.rmtree(node.data)
