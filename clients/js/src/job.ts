@@ -244,7 +244,7 @@ export class Job extends Payload {
     const { delay, error } = options ?? {};
     const fields = { delay, error: error === undefined ? undefined : describe(error) };
     await this.#lease.endRenewals();
-    await this.#send("/queue/nack", fields, options);
+    await this.#sendNack(fields, options);
   }
 
   /** Returns the job for `delay` seconds later, without `tx`. The attempt does not count. */
@@ -271,7 +271,10 @@ export class Job extends Payload {
   /** Lets the lease end this many seconds from now. */
   async extend(lease: number, options?: CallOptions): Promise<void> {
     this.#checkTime();
-    const send = () => this.#send("/queue/extend", { lease }, options);
+    const fields = { key: this.queue, id: this.attemptId, lease };
+    const policy = { signal: options?.signal, effect: "keyed", semaphore: "extensions" } as const;
+    const send = () =>
+      this.#call(() => this.#transport.send(post("/queue/extend", fields), policy));
     await this.#showFailure(this.#lease.extend(lease, send, options?.signal));
   }
 
@@ -440,7 +443,7 @@ export class Job extends Payload {
     this.#drop();
     await this.#transport.needLevel(level, what, options);
     await this.#lease.endRenewals();
-    await this.#send("/queue/nack", fields, options);
+    await this.#sendNack(fields, options);
     this.settle();
   }
 
@@ -464,9 +467,9 @@ export class Job extends Payload {
     });
   }
 
-  #send(path: string, fields: object, options: CallOptions | undefined): Promise<void> {
+  #sendNack(fields: object, options: CallOptions | undefined): Promise<void> {
     const body = { key: this.queue, id: this.attemptId, ...fields };
-    return this.#call(() => this.#transport.write(path, body, options));
+    return this.#call(() => this.#transport.write("/queue/nack", body, options));
   }
 
   async #call(send: () => Promise<unknown>): Promise<void> {

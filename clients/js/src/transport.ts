@@ -33,7 +33,7 @@ export interface Policy extends CallOptions {
   /** How long a node may be silent before it counts as frozen. */
   patience?: number | undefined;
   /** The bound on connections that the call counts for. Default: `calls`. */
-  semaphore?: "calls" | "renewals" | "uploads" | "none";
+  semaphore?: "calls" | "extensions" | "renewals" | "uploads" | "none";
   /** Ends the request that is under way. If present, `signal` only prevents further ones. */
   cut?: AbortSignal | undefined;
   /** The first attempt may share a request with others. It then has the default `patience`. */
@@ -132,8 +132,11 @@ export class Transport {
   readonly resends: boolean;
   readonly #settings: Settings;
   readonly #tokens: TokenSource | { token: string };
-  /** Calls that hang, and long uploads, must not hold up a renewal or each other. */
-  readonly #semaphores: Record<"calls" | "renewals" | "uploads", Semaphore>;
+  /**
+   * Calls that hang, and long uploads, must not hold up a renewal or each other. Nor must they hold
+   * up a job's `extend`, because its renewals wait for that.
+   */
+  readonly #semaphores: Record<"calls" | "extensions" | "renewals" | "uploads", Semaphore>;
   /** Reads are batched apart from writes, which wait for the disks. */
   readonly #reads: Pipeline;
   readonly #writes: Pipeline;
@@ -162,6 +165,7 @@ export class Transport {
     // Their listeners stay on `closed`. Otherwise each single call would add and remove one.
     this.#semaphores = {
       calls: new Semaphore(100, closed),
+      extensions: new Semaphore(100, closed),
       renewals: new Semaphore(32, closed),
       uploads: new Semaphore(32, closed),
     };

@@ -597,6 +597,27 @@ describe("workers", () => {
     expect((await queue.item(job?.id ?? ""))?.due).toBeGreaterThan(500);
   });
 
+  test("a burst of calls holds up neither extend nor the renewals behind it", async () => {
+    const [isReleased, release] = latch();
+    const db = client({
+      async fetch(url, init) {
+        if (/\/(get|pipeline)\b/.test(url)) await isReleased;
+        return fetch(url, init);
+      },
+    });
+    await db.queue("busy").push("x");
+    const job = await db.queue("busy").pop();
+    if (!job) throw new Error("the queue is empty");
+    const burst = Array.from({ length: 101 }, () => db.get("k"));
+    try {
+      await job.extend(600, { signal: AbortSignal.timeout(20_000) });
+    } finally {
+      release();
+      await Promise.allSettled(burst);
+    }
+    expect((await db.queue("busy").item(job.id ?? ""))?.due).toBeGreaterThan(500);
+  });
+
   test("an extend for each item is sent once, although commits are in flight", async () => {
     let extensions = 0;
     const db = client({
