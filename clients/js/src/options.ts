@@ -6,7 +6,10 @@ const WRITES =
   /^(cache|batch)?(set|create|cas|update|append|add|take|touch|put|push(many)?|publish|commit|check|holds)\b/i;
 
 /** The methods that would take too much if they ignored a filter. */
-const REMOVALS = /^(cache|batch)?(delete|purge|remove|move|retry|revoke|cancel)/i;
+const REMOVALS = /^(cache|batch|try)?(delete|purge|remove|move|retry|revoke|cancel)/i;
+
+/** The methods that ignore nothing: the runs of all jobs could pass for those of one. */
+const STRICT = /^runs\(/;
 
 /** The conditions of this library. These and the next two are compared with `folded` names. */
 const CONDITIONS = ["exists", "oldvalue", "index", "lock", "fence", "ifindex", "ifabsent"];
@@ -52,6 +55,7 @@ function resembles(a: string, b: string): boolean {
 
 /** Whether an option that the call lacks was probably meant to restrict it. */
 function restricts(call: string, name: string, options: Record<string, unknown>): boolean {
+  if (STRICT.test(call)) return true;
   if (!WRITES.test(call) && !REMOVALS.test(call)) return false;
   const word = folded(name);
   if (word === "dryrun") return Boolean(options[name]);
@@ -69,7 +73,12 @@ function restricts(call: string, name: string, options: Record<string, unknown>)
 /** Reports an argument that a call has no use for. It may be an id, a condition, or work to do. */
 export function reportUnused(call: string, problem: string, value: unknown): void {
   const [mistake, details] = [`${call} ${problem},`, `but got: ${tagOf(value)}`];
-  if (WRITES.test(call) || REMOVALS.test(call) || typeof value === "function") {
+  if (
+    WRITES.test(call) ||
+    REMOVALS.test(call) ||
+    STRICT.test(call) ||
+    typeof value === "function"
+  ) {
     throw new TypeError(`${mistake} ${details}`);
   }
   warnOnce(mistake, details);

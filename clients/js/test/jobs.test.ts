@@ -335,6 +335,9 @@ test("a mistake with a batch or a rate names its argument", async () => {
     ["ratePer", () => db.queue("mistakes", { rateLimit: 10, ratePer: Infinity })],
     ["keepRuns", () => db.queue("mistakes", { keepRuns: Infinity })],
     ["pauseFor", () => db.queue("mistakes").pauseFor(none)],
+    ["object of options", () => db.queue("mistakes").runs("j1" as never)],
+    ["jobId", () => db.queue("mistakes").runs({ jobId: "j1" } as never)],
+    ["object of options", () => batch.tryCancel("j1" as never)],
   ];
   for (const [argument, mistake] of mistakes) {
     await expect(Promise.resolve().then(mistake)).rejects.toThrow(argument);
