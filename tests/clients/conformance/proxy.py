@@ -329,6 +329,17 @@ def hold(event):
     return act
 
 
+def hold_answer(event):
+    """The request passes at once, and its answer once this threading.Event is set."""
+
+    async def act(connection, request):
+        answer = await connection.forward(request)
+        await asyncio.to_thread(event.wait, 60)
+        await connection.respond(request, answer)
+
+    return act
+
+
 @dataclasses.dataclass
 class Rule:
     concerns: object

@@ -12,7 +12,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import GREEN, NAMES, PATIENCE, also_green
-from .proxy import delay, drop_answer, has, hold, reply, reset
+from .proxy import delay, drop_answer, has, hold, hold_answer, reply, reset
 from .test_jobs import EFFECT, LEASE, fill, wait_empty
 
 WORDS = [{"op": "append", "key": "page", "value": f"{number} "} for number in range(20)]
@@ -331,6 +331,31 @@ def test_neither_a_sent_nor_a_waiting_commit_undoes_an_extension(db, api, proxy,
     for call in [first, extend, *others]:
         call.result()
     assert lease_left(api) > 2000
+
+
+def test_a_commit_that_ends_during_an_extension_does_not_undo_it(db, api, proxy):
+    job = fill(db, ["x"], lease=100).open("queue.pop")
+    commit, released = start_stuck(db, proxy, appending(job, 0))
+    proxy.on(is_extend, hold_answer(answered := threading.Event()))
+    extend = start_extend(job, api)
+    released.set()
+    commit.result()
+    answered.set()
+    extend.result()
+    assert lease_left(api) > 2000
+
+
+@pytest.mark.parametrize("name", sorted({*NAMES} & {"go", "js"}))
+def test_an_extension_that_waits_does_not_undo_a_later_one(db, api, proxy):
+    """Python sends concurrent extensions together, so either may be the later one."""
+    job = fill(db, ["x"], lease=1000).open("queue.pop")
+    commit, released = start_stuck(db, proxy, appending(job, 0))
+    extend = start_extend(job, api)
+    job("job.extend", lease=500)
+    released.set()
+    commit.result()
+    extend.result()
+    assert lease_left(api) < 2000
 
 
 def test_a_retried_commit_does_not_undo_an_extension(db, api, proxy):
