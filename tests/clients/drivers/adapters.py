@@ -50,7 +50,7 @@ def celery():
     app.conf.update(task_soft_time_limit=8, task_time_limit=10)  # shorter than the stall
     early, late = app.task(note, name="early"), app.task(note, name="late", acks_late=True)
     if "worker" in sys.argv:
-        sys.exit(app.worker_main(["--quiet", "worker", "--concurrency=1", "--without-mingle"]))
+        sys.exit(app.worker_main(["--quiet", *sys.argv[2:], "--concurrency=1", "--without-mingle"]))
 
     def step(number):
         for task in (early, late, early):

@@ -388,7 +388,10 @@ class Tasks(Adapter):
 
     def open(self):
         super().open()
-        self.spawn(command("adapter", self.library, "worker"))
+        # In an outage, a heartbeat blocks Celery's main loop. That loop would enforce no time limit
+        # meanwhile, and then one for a task that has ended, which kills the pool's child.
+        options = ["--without-heartbeat"] if self.site.outage else []
+        self.spawn(command("adapter", self.library, "worker", *options))
 
     def step(self, number):
         super().step(number)
