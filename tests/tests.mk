@@ -248,6 +248,10 @@ system:       MARKS := not long$(if $(SAN), or extra)
 system-quick: MARKS := quick$(if $(SAN), or sanitized)
 system-more:  MARKS := not quick and not long
 system-long:  MARKS := long
+TESTS_AT_ONCE := 6
+system-quick: TESTS_AT_ONCE := 3
+# Beside the libraries' tests, the cores are full. More would only bring each test nearer its limits.
+system-more:  TESTS_AT_ONCE := 4
 system system-more: $(BUILD)/busybox $(BUILD)/nginx
 $(BUILD)/busybox: # for the tarball's test; installing it would replace the system's BusyBox
 	$(Q)! command -v apt-get >/dev/null || \
@@ -256,7 +260,7 @@ $(BUILD)/nginx: # for docs/operations/browsers.md; installing it would start a s
 	$(Q)! command -v apt-get >/dev/null || \
 	    packaging/deps.sh unpack $@ "$$(dpkg --print-architecture)" nginx
 system system-quick system-more system-long: all $(PRELOADS)
-	$(Q)$(SUITE) pytest $@$(if $(SAN),-san) $(call PARALLEL,$(if $(filter %-quick,$@),3,6)) \
+	$(Q)$(SUITE) pytest $@$(if $(SAN),-san) $(call PARALLEL,$(TESTS_AT_ONCE)) \
 	    -m '$(MARKS)' tests/check tests/system $(PYTEST_ARGS)
 system-san:
 	+$(Q)$(sanitized) system
