@@ -120,6 +120,7 @@ def bucket(tmp_path, monkeypatch):
         f"endpoint = http://127.0.0.1:{relay.server_address[1]}\n"
     )
     monkeypatch.setenv("RCLONE_CONFIG", str(folder / "rclone.conf"))
+    monkeypatch.delenv("AWS_CA_BUNDLE", raising=False)  # rclone 1.60 fails with it, even for HTTP
     (folder / "insi-offsite").symlink_to(SCRIPT)
     (folder / "rclone").symlink_to(shutil.which("rclone"))
     monkeypatch.setenv("PATH", f"{folder}:{os.environ['PATH']}")
