@@ -310,7 +310,7 @@ $(OLDEST_OPENSSL)/alone:
 	$(call conda_env,$(@D),openssl=3.0.2)
 	$(Q)mkdir -p $@ && cp $(@D)/lib/libssl.so.3 $(@D)/lib/libcrypto.so.3 $@
 test-oldest-openssl: all $(PRELOADS) $(BUILD)/tests/unit-base $(OLDEST_OPENSSL)/alone
-	$(Q)export LD_LIBRARY_PATH=$(OLDEST_OPENSSL)/alone; \
+	$(Q)export LD_LIBRARY_PATH=$(OLDEST_OPENSSL)/alone PATH=$(OLDEST_OPENSSL)/bin:"$$PATH"; \
 	    ldd $(LIBEXEC)/insi-raft | grep -qF $$LD_LIBRARY_PATH/libcrypto && \
 	    $(SUITE) criterion $@-unit $(BUILD)/tests/unit-base && \
 	    $(SUITE) pytest $@ $(call PARALLEL,3) -m quick tests/system $(PYTEST_ARGS)
