@@ -47,9 +47,10 @@ in_part = $(if $(filter $(1),$(CI_PARTS)),$(2))
 test-more: export SHORT := 1
 test-more: deps-more
 	+$(Q)$(submake) all $(PRELOADS) test-ahead
-	$(call suites,$(call in_part,upgrade,released-conformance) \
+	$(call suites,\
 	    $(call in_part,clients,$(filter-out lint-clients conformance test-faults,$(CLIENT_SUITES))) \
 	    $(call in_part,upgrade,test-upgrade) $(call in_part,server,+system-more) \
+	    $(call in_part,upgrade,released-conformance) \
 	    $(call in_part,clients,'changed-conformance JOBS=2500' test-faults) \
 	    $(call in_part,san,'&san-ahead' san san-quick) \
 	    $(call in_part,server,wakeups '&sim SEEDS=2000') \
