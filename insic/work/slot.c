@@ -33,6 +33,7 @@ struct work_pool {            /* in memory that all slots share */
     _Atomic uint64_t problem; /* a hash of the error_type that was reported last; 0: none */
     _Atomic unsigned running; /* slots that have a job */
     _Atomic unsigned awake;   /* in a burst: slots that do not rest after an empty pop */
+    _Atomic bool was_served;  /* the client of any slot */
 };
 
 /* ---- calls that fail ---- */
@@ -188,6 +189,18 @@ static bool work_rest(struct work *work, uint64_t empty_pops)
     return true;
 }
 
+/* A client that the cluster has never served takes a proxy's refusal as final. Returns whether this
+ * slot has just learned from another one that the endpoint and the token are right. */
+static bool work_share_served(struct work *work)
+{
+    if (work->client->was_served) {
+        atomic_store(&work->pool->was_served, true);
+        return false;
+    }
+    work->client->was_served = atomic_load(&work->pool->was_served);
+    return work->client->was_served;
+}
+
 /* Pops until a job comes, insic stops, or a burst ends. */
 static int work_await_job(struct work *work)
 {
@@ -196,6 +209,10 @@ static int work_await_job(struct work *work)
         uint64_t begin_ms = clock_boot_ms();
         const bool was_limited = work->is_limited;
         int error = work_pop(work, &refusal);
+        if (work_share_served(work) && error == E_DENIED) {
+            json_decref(refusal);
+            continue;
+        }
         bool has_failed = error != 0 && !client_refusal_is(refusal, "QUEUE_EMPTY");
         bool continues = has_failed ? work_report(work, error, refusal) : error != 0;
         json_decref(refusal);

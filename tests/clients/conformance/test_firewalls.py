@@ -1,5 +1,6 @@
 """A worker repeats what a proxy refuses, and gives a request up only after a long time."""
 
+import asyncio
 import itertools
 import math
 import random
@@ -242,3 +243,21 @@ def test_no_finished_job_of_insic_runs_again(proxy, api, token, tmp_path, draw):
     assert ended.returncode == 0, ended.stderr
     assert sorted(ended.stdout.split()) == sorted(values)
     assert reading.items(api, "jobs") == (0, 0, 0)
+
+
+def test_a_slot_of_insic_outlasts_a_refusal_of_its_first_request(proxy, api, token, tmp_path):
+    """Another slot has been served by then, so the endpoint and the token are right."""
+
+    async def refuse_after_an_ack(connection, request):
+        await asyncio.to_thread(proxy.wait_for, has("/queue/ack"))
+        await reply(page(403))(connection, request)
+
+    expect(api.queue_new("jobs"), 200)
+    expect(api.push("jobs", "x"), 200)
+    proxy.on(is_any, refuse_after_an_ack)
+    command = [INSIC_PROGRAM, "work", "jobs", "--jobs", "2", "--burst", "--", "cat"]
+    variables = environment(INSI_ENDPOINT=proxy.urls[0], INSI_API_KEY=token)
+    ended = subprocess.run(
+        command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False
+    )
+    assert (ended.returncode, ended.stdout) == (0, "x"), ended.stderr
