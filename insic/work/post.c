@@ -36,6 +36,8 @@ struct post { /* one slot; the times are boot time */
     uint64_t trusted_until_ms; /* a later job needs a probe */
     uint64_t rest_until_ms;    /* the slot sends nothing before */
     bool was_unavailable;      /* its last job got REPLY_UNAVAILABLE */
+    bool is_limited;           /* its last job, or a probe since then, has met a rate limiter */
+    bool has_waited;           /* for a probe after a lasting 429, and no job has passed since */
 };
 
 /* ---- probes ---- */
@@ -88,6 +90,7 @@ static enum reply_kind post_probe(struct post *post)
         if (atomic_exchange(&post->pool->failures, 0) != 0)
             print_note("The route is ready.");
     } else if (reply.kind == REPLY_THROTTLED) {
+        post->is_limited = true;
         post->rest_until_ms = clock_boot_ms() + reply.delay_ms;
         post_report_throttling(post, &reply);
     } else if (!child_is_stopping()) {
@@ -195,12 +198,14 @@ static bool post_has_recent_outcome(const struct post *post)
 }
 
 /* The next job gets no probe, because that would take its turn at the rate limiter. But if nothing
- * passes for long, the slot probes again: jobs that keep returning would hide a stalled queue. */
+ * passes for long, the slot probes again: jobs that keep returning would hide a stalled queue. It
+ * does so only once, or probes would take every turn of a limiter whose turns are rare. */
 static int post_throttle(struct post *post, const struct route_reply *reply)
 {
     post_report_throttling(post, reply);
-    post->is_ready = post_has_recent_outcome(post);
-    post->trusted_until_ms = CHILD_NEVER;
+    post->is_ready = post->has_waited || post_has_recent_outcome(post);
+    post->has_waited |= !post->is_ready;
+    post->is_limited = true;
     post->rest_until_ms = clock_boot_ms() + POST_REST_MS;
     return work_give_back(post->work, reply->has_delay ? reply->delay_ms : POST_REST_MS);
 }
@@ -253,7 +258,7 @@ static int post_settle(struct post *post, struct route_reply *reply)
 /* A job that an outage has failed must not fail again in a slot that has not met the outage yet. */
 static bool post_may_send(struct post *post)
 {
-    if (post->trusted_until_ms == CHILD_NEVER) /* see post_throttle */
+    if (post->is_limited) /* see post_throttle */
         return true;
     if (clock_boot_ms() < post->trusted_until_ms && atomic_load(&post->pool->failures) == 0)
         return true;
@@ -274,6 +279,9 @@ static void post_send(struct post *post, struct route_reply *reply)
 {
     route_send_job(&post->route, reply);
     post_learn(post, reply);
+    post->is_limited = false;
+    if (reply_has_outcome(reply))
+        post->has_waited = false;
     const bool is_unavailable = reply->kind == REPLY_UNAVAILABLE;
     if (is_unavailable && post_meets_limiter(post))
         reply->kind = REPLY_THROTTLED;

@@ -2,6 +2,8 @@
 
 import html
 import itertools
+import math
+import random
 import signal
 import threading
 import time
@@ -12,7 +14,7 @@ import pytest
 
 from fake_route import DONE, LOGIN, READY, SECRET, Route, await_drained, done, start_worker
 from fake_server import DROP, HANG, HOLD, NO_LEADER, Answer, ClosedPort, FakeServer, answer, refusal
-from harness import batches, quotas
+from harness import batches, quotas, seeds
 from harness.certificates import Authority
 from harness.client import expect
 from harness.wait import until
@@ -378,6 +380,39 @@ def test_a_lasting_429_lets_the_queue_look_stalled(work, api, route, insic):
         until(lambda: api.queue_length("q").json["oldest"] > 2, "the job stays ready", 30, 0.2)
         route.usual, route.outage = DONE, None
         assert await_drained(api)["completed"] == 1
+
+
+def draw_limiter():
+    """Slots, jobs, the seconds between turns, and whether a 429 has Retry-After."""
+    chance = random.Random(seeds.draw())
+    return [*map(chance.choice, ([1, 2, 3, 4], [1, 2, 9], [1, 2, 8], [False, True]))]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "case", [(1, 1, 8, False), (4, 1, 2, True), *[pytest.param(None, marks=pytest.mark.long)] * 4]
+)
+def test_the_probes_of_a_slot_take_at_most_three_turns_from_a_job(work, api, route, insic, case):
+    """One at its start, one after it was idle, and one after a lasting 429."""
+    slots, jobs, period, tells_delay = case or draw_limiter()
+    respond, lock, turns, turn_at = route.respond, threading.Lock(), [], 0
+
+    def limit(asked):
+        nonlocal turn_at
+        with lock:
+            if asked.token == SECRET:
+                if (delay := math.ceil(turn_at - time.monotonic())) > 0:
+                    return Answer(429, headers={"Retry-After": str(delay)} if tells_delay else {})
+                turn_at = time.monotonic() + period
+                turns.append("job" in asked.json)
+        return respond(asked)
+
+    insic.environment["INSI_TEST_REFUSAL_PATIENCE"] = "1"  # so a 429 is lasting after five seconds
+    route.respond = limit
+    fill(api, *"v" * jobs, **ONCE)
+    with work("--jobs", str(slots)):
+        until(lambda: any(turns) or len(turns) > 3 * slots, "a job's turn comes", 170, 0.2)
+    assert any(turns[: 3 * slots + 1])
 
 
 @pytest.mark.parametrize(
