@@ -1,12 +1,15 @@
 package insi_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httputil"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -48,6 +51,25 @@ func concurrently(count int, call func(int)) {
 // may have its response before the next one begins.
 func untilBatched(t *testing.T, pipelines *atomic.Int32, burst func()) {
 	eventually(t, func() string { return "no calls are batched" }, func() bool { burst(); return pipelines.Load() > 0 })
+}
+
+func TestAPipelineAsksForNoRawValue(t *testing.T) {
+	t.Parallel()
+	var pipelines atomic.Int32
+	proxy := httputil.NewSingleHostReverseProxy(must(url.Parse(endpoint)))
+	db := fakeNode(t, func(_ int32, w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/pipeline") {
+			body := must(io.ReadAll(r.Body))
+			if pipelines.Add(1); bytes.Contains(body, []byte("raw=")) {
+				t.Errorf("got %s", body)
+			}
+			r.Body = io.NopCloser(bytes.NewReader(body))
+		}
+		proxy.ServeHTTP(w, r)
+	})
+	must(db.Set(t.Context(), "large", make([]byte, 2000)))
+	must(db.Get(t.Context(), "large"))
+	untilBatched(t, &pipelines, func() { concurrently(30, func(int) { must(db.Get(t.Context(), "large")) }) })
 }
 
 func TestEachCallOfAPipelineGetsItsOwnResult(t *testing.T) {

@@ -5,10 +5,14 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"log/slog"
 	"net/http"
+	"net/http/httputil"
+	"net/url"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -214,6 +218,40 @@ func TestWorkerRenewsALeaseThatItsHandlerHasShortened(t *testing.T) {
 		return context.Cause(ctx)
 	}, insi.WithLease(time.Hour))
 	want(t, logged, "")
+}
+
+// The commit may shorten the lease at any moment, so the renewals must keep their pace.
+func TestWorkerRenewsALeaseWhileExtendWaitsForACommit(t *testing.T) {
+	t.Parallel()
+	proxy := httputil.NewSingleHostReverseProxy(must(url.Parse(endpoint)))
+	isSent := make(chan struct{})
+	var commits, extensions atomic.Int32
+	db := fakeNode(t, func(_ int32, w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/queue/extend") {
+			extensions.Add(1)
+		} else if strings.HasSuffix(r.URL.Path, "/transaction") && extensions.Load() < 2 {
+			if commits.Add(1) == 1 {
+				close(isSent)
+			}
+			w.WriteHeader(http.StatusServiceUnavailable)
+			io.WriteString(w, `{"error_type":"NO_LEADER"}`)
+			return
+		}
+		proxy.ServeHTTP(w, r)
+	}, insi.WithTimeout(time.Minute))
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	queue := db.Queue("q", insi.WithLease(15*time.Second))
+	must(queue.Push(ctx, nil))
+	var extendErr error
+	wantErr(t, queue.Work(ctx, 1, func(ctx context.Context, job *insi.Job) error {
+		stop()
+		go db.Tx().HoldsJob(job).Commit(ctx)
+		<-isSent
+		extendErr = job.Extend(ctx, time.Hour)
+		return extendErr
+	}))
+	wantErr(t, extendErr)
 }
 
 func TestConsumerFollowsTheLeaseOfItsQueue(t *testing.T) {

@@ -62,6 +62,18 @@ def test_a_word_or_an_id_leads_to_the_story_of_a_job_as_text(console, api, token
     console.click("Look in the dead letters.")
     console.wait_text("dead letter", ".tiles")
     assert console.column("Error")[1:] == ["second", "first"]
+    expect(api.post("/queue/delete", {"key": "mail"}), 200)
+    console.visit("queues", key="dead")
+    console.click(letter)
+    console.wait_text("invoice 4712", "pre")
+
+
+def test_a_run_is_dated_back_from_now(console):
+    console.run("""delete window.date, import("/console/runs.js").then(async ({ loadRuns }) => {
+        const client = { json: async () => ({ data: [{ ended_ago: 86400 }] }) };
+        window.date = (await loadRuns({ client }, {})).data[0].date / 1000;
+    })""")
+    assert 86000 < time.time() - console.page.wait("window.date", "the date") < 87000
 
 
 def test_run_again_pushes_one_exact_copy(console, api, token):

@@ -382,6 +382,21 @@ def test_a_commit_that_waits_for_its_queue_takes_the_new_length(db, api, proxy):
     assert lease_left(api) > 2000 and len(proxy.seen(is_extend)) == 1
 
 
+def test_a_commit_that_is_sent_during_an_extension_does_not_undo_it(db, api, proxy):
+    job = fill(db, ["x"], lease=100).open("queue.pop")
+    rule = proxy.on(has("/queue/new"), hold(released := threading.Event()))
+    push = {"op": "push", "queue": db.open("queue", name="missing"), "value": "x"}
+    commit = db.start("tx", calls=[*appending(job, 0), push])
+    until(lambda: rule.used, "the queue is being created", PATIENCE, 0.02)
+    proxy.on(is_extend, hold_answer(answered := threading.Event()))
+    extend = start_extend(job, api)
+    released.set()
+    commit.result()
+    answered.set()
+    extend.result()
+    assert lease_left(api) > 2000
+
+
 def test_an_extension_that_cannot_be_undone_does_not_wait(db, proxy):
     job = fill(db, ["x"], lease=100).open("queue.pop")
     commit, released = start_stuck(db, proxy, appending(job, 0))

@@ -29,7 +29,8 @@ def test_the_runs_of_a_job_tell_its_story(db, api):
     assert (failed["consumer"], failed["error"]) == ("worker 1", "no paper")
     assert completed.get("error") is None and completed.get("preview") is None
     assert 0 <= completed["ended_ago"] <= failed["ended_ago"] <= failed["age"] < PATIENCE
-    assert 0 <= (failed.get("held") or 0) <= failed["age"]
+    held = api.get_path("/queue/runs", key="jobs", job=job).data[1].get("held", 0)
+    assert (failed.get("held") or 0) == pytest.approx(held)
 
     *later, removed = jobs("queue.runs")
     assert [run["job"] for run in later] == [job, job]

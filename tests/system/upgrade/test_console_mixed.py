@@ -2,6 +2,7 @@
 
 from contextlib import closing
 
+from harness import batches
 from harness.client import expect
 from harness.console import Console
 
@@ -47,4 +48,9 @@ def test_below_level_11_it_explains_past_runs_and_saves_settings(make_old, chrom
         assert "Keep runs" not in console.texts("dialog label")
         console.confirm("Save", "Saved.")
         assert client.get_path("/queue/list").data[0]["lease"] == 45
+
+        batches.begin(client, "b")  # at this level, a cancel does not report its outcome
+        console.visit("batches", key="b")
+        console.click("Cancel")
+        console.confirm("Cancel batch", "Cancelled.")
     assert chromium.faults == []
