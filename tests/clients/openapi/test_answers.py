@@ -7,6 +7,7 @@ connect to their addresses. The requests are always the same, unless SEED=n choo
 """
 
 import copy
+import math
 
 import hypothesis
 import openapi_spec_validator
@@ -156,10 +157,12 @@ def aim(case, known):
 
 
 def shorten_wait(case):
+    """The node rounds a wait to milliseconds. /cache/get caps one that other calls refuse."""
+    refused = math.inf if case.path == "/cache/get" else 60.001
     for part in (case.query, case.body):
         if isinstance(part, dict) and "wait" in part:
             try:
-                if LONGEST_WAIT < float(part["wait"]) <= 60:
+                if LONGEST_WAIT < float(part["wait"]) < refused:
                     part["wait"] = LONGEST_WAIT
             except (TypeError, ValueError, OverflowError):
                 pass  # the node refuses it
