@@ -47,7 +47,8 @@ final class Scripted implements ShouldQueue
             'die' => die('no database'),
             'crash' => posix_kill(getmypid(), 9),
             'down' => rename(base_path('down'), storage_path('framework/down')),
-            'outage' => rename(base_path('shop.sqlite'), base_path('away')),
+            // Without the folder, a process that has cached the path would create a new database.
+            'outage' => rename($path = base_path('shop.sqlite'), base_path('away')) && mkdir($path),
             'print' => print('working'),
             'link' => BillOrder::dispatch(url('/orders')),
             'push' => BillOrder::dispatch('next'),

@@ -116,7 +116,7 @@ def test_jobs_wait_while_the_database_is_down(database, shop):
     shop.serve()
     shop.work_until_warned("database is down")
     assert shop.words("ran") == ["outage"]
-    shop.run("mv away shop.sqlite")
+    shop.run("rmdir shop.sqlite && mv away shop.sqlite")
     shop.wait_drained()
     assert shop.words("acked") == ["outage", "ok"]
 
