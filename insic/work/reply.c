@@ -69,9 +69,11 @@ static json_t *reply_parse(struct slice body, struct slice *out_calls)
         *out_calls = slice_cut(&body, (size_t)(end - begin));
     }
     (void)buf_append(&rest, body.data, body.len);
-    json_t *json = rest.error != 0 ? NULL
-                                   : json_loadb((const char *)rest.data, rest.len,
-                                                JSON_ALLOW_NUL | JSON_REJECT_DUPLICATES, NULL);
+    json_t *json = NULL;
+    /* jansson skips a NUL byte that follows a number. */
+    if (rest.error == 0 && rest.len > 0 && !memchr(rest.data, '\0', rest.len))
+        json = json_loadb((const char *)rest.data, rest.len,
+                          JSON_ALLOW_NUL | JSON_REJECT_DUPLICATES, NULL);
     buf_fini(&rest);
     return json;
 }

@@ -99,6 +99,7 @@ def test_no_other_response_acks_or_writes(work, api, route):
         "ready": READY,
         "u0000": answer(outcome="done\0"),
         "Fatal error": Answer(200, DONE.body + b"Fatal error"),
+        '"n":1?}': Answer(200, b'{"outcome":"done","n":1\0}'),
         '"fail","outcome"': Answer(200, b'{"outcome":"fail","outcome":"done"}'),
         "no mail\néé": answer(outcome="retry", error="no mail\n" + "é" * 900, do=[WRITE]),
         '"do" is not a list': answer(outcome="done", do=WRITE),
