@@ -36,7 +36,7 @@ struct post { /* one slot; the times are boot time */
     uint64_t trusted_until_ms; /* a later job needs a probe */
     uint64_t rest_until_ms;    /* the slot sends nothing before */
     bool was_unavailable;      /* its last job got REPLY_UNAVAILABLE */
-    bool is_limited;           /* its last job, or a probe since then, has met a rate limiter */
+    bool is_throttled;         /* its last job, or a probe since then, has met a rate limiter */
     bool has_waited;           /* for a probe after a lasting 429, and no job has passed since */
 };
 
@@ -90,7 +90,7 @@ static enum reply_kind post_probe(struct post *post)
         if (atomic_exchange(&post->pool->failures, 0) != 0)
             print_note("The route is ready.");
     } else if (reply.kind == REPLY_THROTTLED) {
-        post->is_limited = true;
+        post->is_throttled = true;
         post->rest_until_ms = clock_boot_ms() + reply.delay_ms;
         post_report_throttling(post, &reply);
     } else if (!child_is_stopping()) {
@@ -205,7 +205,7 @@ static int post_throttle(struct post *post, const struct route_reply *reply)
     post_report_throttling(post, reply);
     post->is_ready = post->has_waited || post_has_recent_outcome(post);
     post->has_waited |= !post->is_ready;
-    post->is_limited = true;
+    post->is_throttled = true;
     post->rest_until_ms = clock_boot_ms() + POST_REST_MS;
     return work_give_back(post->work, reply->has_delay ? reply->delay_ms : POST_REST_MS);
 }
@@ -258,7 +258,7 @@ static int post_settle(struct post *post, struct route_reply *reply)
 /* A job that an outage has failed must not fail again in a slot that has not met the outage yet. */
 static bool post_may_send(struct post *post)
 {
-    if (post->is_limited) /* see post_throttle */
+    if (post->is_throttled) /* see post_throttle */
         return true;
     if (clock_boot_ms() < post->trusted_until_ms && atomic_load(&post->pool->failures) == 0)
         return true;
@@ -279,7 +279,7 @@ static void post_send(struct post *post, struct route_reply *reply)
 {
     route_send_job(&post->route, reply);
     post_learn(post, reply);
-    post->is_limited = false;
+    post->is_throttled = false;
     if (reply_has_outcome(reply))
         post->has_waited = false;
     const bool is_unavailable = reply->kind == REPLY_UNAVAILABLE;
