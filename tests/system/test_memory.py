@@ -136,14 +136,15 @@ def test_a_write_after_a_pause_is_answered_before_memory_is_measured(
 
 
 @pytest.mark.skipif(binaries.sanitized(), reason="sanitized programs have another malloc")
-def test_raft_returns_the_memory_of_a_burst_while_a_few_writes_continue(cluster, node):
-    token, raft = cluster.create_key("tenant"), node.worker("raft")
+def test_raft_returns_the_memory_of_a_burst_while_a_few_writes_continue(node):
+    raft = node.worker("raft")
 
     def raft_mib():
         return processes.anonymous_mib(raft.pid)
 
     def write(value):
-        with closing(node.client(token)) as client:
+        # With an API key, a late write would wait in the gateway until storage confirms the key.
+        with closing(node.root()) as client:
             return expect(client.set("k", value), 200)
 
     idle_mib = raft_mib()
