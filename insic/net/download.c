@@ -60,9 +60,11 @@ static int download_judge(const struct download *download, const struct client_a
 static bool download_name_wait(void *arg, uint64_t silent_ms, int *out_wait_ms)
 {
     struct download *download = arg;
-    (void)out_wait_ms;
-    if (!download->has_named_wait &&
-        clock_boot_ms() > silent_ms + download->client->options->timeout_ms) {
+    const uint64_t now_ms = clock_boot_ms();
+    const uint64_t due_ms = silent_ms + download->client->options->timeout_ms;
+    if (now_ms < due_ms) {
+        *out_wait_ms = (int)(due_ms - now_ms);
+    } else if (!download->has_named_wait) {
         download->has_named_wait = true;
         print_note("Still waiting for %s, which is either preparing its response or frozen",
                    download->attempt->target->name);

@@ -6,7 +6,7 @@ import struct
 
 import pytest
 
-from fake_server import HANG, Answer, FakeServer, refusal
+from fake_server import HANG, Answer, ClosedPort, FakeServer, refusal
 from harness.terminal import on_a_terminal
 from insic_tool import KEY
 
@@ -75,6 +75,14 @@ def test_a_long_wait_for_the_only_server_is_named(insic):
     """Behind a load balancer, insic cannot tell a frozen node from a large snapshot."""
     with FakeServer(HANG) as server:
         flags = "--endpoint", server.url, "--key", KEY, "--timeout", "1s"
+        with insic.start(*flags, "backup", "b") as running:
+            running.wait_error(f"Still waiting for {server.url}")
+
+
+def test_a_long_wait_for_the_last_server_is_named(insic):
+    """Its connect timeout is shorter than --timeout, so no timer of libcurl wakes insic in time."""
+    with ClosedPort() as dead, FakeServer(HANG) as server:
+        flags = "--endpoint", f"{dead.url},{server.url}", "--key", KEY, "--timeout", "1s"
         with insic.start(*flags, "backup", "b") as running:
             running.wait_error(f"Still waiting for {server.url}")
 
