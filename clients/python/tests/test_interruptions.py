@@ -170,18 +170,19 @@ def test_threads_that_wait_for_a_connection_get_that_of_an_interrupted_call(monk
 
 def test_an_interrupted_call_raises_and_leaves_its_place_to_a_waiter(db, monkeypatch):
     async def meet_a_waiter():
-        places._calls.add("waiter")
+        met.add("waiter")
         places._line["waiter"] = admission
 
     def call():
-        places._calls.clear()
+        met.clear()
         run(places.run(meet_a_waiter))
 
     monkeypatch.setitem(globals(), "TimeLimit", RuntimeError)  # as a changed line raises
     runtime = db._inner._session.runtime
-    places, admission = Semaphore(runtime, 1), runtime.mailbox()
+    places, admission, met = Semaphore(runtime, 1), runtime.mailbox(), set()
     for place in everywhere(call, within=f"{LIBRARY}/_net/semaphore.py"):
-        assert not places._line and (not places._calls or run(admission.get(0))), place
+        assert not places._line and (not met or run(admission.get(0))), place
+        assert not places._calls, place
         admission = runtime.mailbox()
 
 

@@ -27,7 +27,6 @@ import insi
 from insi._background import own_signals
 from insi._net.request import Request
 from insi._net.runtime import now
-from insi._net.semaphore import Semaphore
 from insi._net.threads import ThreadRuntime, run
 
 
@@ -256,23 +255,6 @@ def test_threads_share_a_bounded_number_of_connections(balancer, monkeypatch):
         list(threads.map(lambda _: db.counter("n").add(), range(20)))
         list(threads.map(lambda _: db.blobs.put("b", "x"), range(20)))
     assert len(balancer.pairs) <= 2
-
-
-def test_a_thread_that_calls_again_at_once_does_not_pass_those_that_wait():
-    async def note(name):
-        order.append(name)
-
-    async def let_others_wait():
-        for name in (1, 2, 3):
-            threads.submit(run, places.run(note, name))
-            until(lambda count=name: len(places._line) == count)
-
-    order = []
-    with insi.connect() as db, ThreadPoolExecutor(3) as threads:
-        places = Semaphore(db._inner._session.runtime, 1)
-        run(places.run(let_others_wait))
-        run(places.run(note, "again"))
-    assert order == [1, 2, 3, "again"]
 
 
 def test_a_silence_drops_the_idle_connections(balancer):

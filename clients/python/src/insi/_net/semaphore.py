@@ -9,7 +9,10 @@ from .runtime import Coro, Mailbox, Runtime, T
 
 
 class Semaphore:
-    """Every call passes one, in the order of arrival.
+    """Every call passes one.
+
+    A free place goes to whoever asks first, so a handler that calls again at once usually keeps
+    its place. If all took turns, every handler of an overloaded worker would miss its timeout.
 
     Those of `threading` and `asyncio` are slower, and lose a place to an interruption. This one
     knows its calls, so one can leave without knowing how far it came. It has no lock, which a
@@ -18,7 +21,7 @@ class Semaphore:
 
     def __init__(self, runtime: Runtime, count: int) -> None:
         self._runtime, self._count = runtime, count
-        self._calls: set[object] = set()  # those that run, and those in the line
+        self._calls: set[object] = set()  # those that run, or are trying to
         self._line: OrderedDict[object, Mailbox[bool]] = OrderedDict()
 
     async def run(self, call: Callable[..., Coro[T]], *arguments: Any) -> T:
@@ -27,10 +30,15 @@ class Semaphore:
         turn = object()
         try:
             self._calls.add(turn)
-            if len(self._calls) > self._count:
+            while len(self._calls) > self._count:
+                self._calls.discard(turn)
                 admission = self._line[turn] = self._runtime.mailbox()
-                self._admit()  # another thread may have left meanwhile
+                self._wake()  # another thread may have left meanwhile
                 await admission.get()
+                self._line.pop(turn, None)
+                turn = object()  # the thread that woke it may still remove the old one
+                self._calls.add(turn)
+                self._wake()  # two that left together may both have woken this one
             return await call(*arguments)
         finally:
             try:
@@ -42,13 +50,11 @@ class Semaphore:
     def _leave(self, turn: object) -> None:
         self._line.pop(turn, None)
         self._calls.discard(turn)
-        self._admit()
+        self._wake()
 
-    def _admit(self) -> None:
-        """It chooses the waiter before it counts, so threads that see one free place agree."""
-        while self._line and (first := self._first()):
-            if len(self._line) + self._count <= len(self._calls):
-                return
+    def _wake(self) -> None:
+        """Lets the first waiter try again, if a place is free."""
+        if self._line and len(self._calls) < self._count and (first := self._first()):
             turn, admission = first
             admission.put(True)  # first, so that an interruption loses no waiter
             self._line.pop(turn, None)
