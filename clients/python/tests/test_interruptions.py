@@ -20,7 +20,6 @@ import insi.aio
 from insi._adapters.deletions import PendingDeletions
 from insi._net.request import Answer, Request
 from insi._net.runtime import NetworkError
-from insi._net.semaphore import Semaphore
 from insi._net.threads import run
 
 LIBRARY = os.path.dirname(insi.__file__)
@@ -82,7 +81,7 @@ def everywhere(call, handler=time_limit, within=LIBRARY):
 def is_idle(db):
     session = db._inner._session
     return not (
-        any(places._calls or places._line for places in (session._calls, session._uploads))
+        any(places._calls for places in (session._calls, session._uploads))
         or any(batcher._in_flight or batcher._waiting for batcher in session._batchers.values())
         or any(node.open for node in session._cluster.prober._nodes.values())
     )
@@ -168,22 +167,18 @@ def test_threads_that_wait_for_a_connection_get_that_of_an_interrupted_call(monk
         assert [other.result(30) for other in others] == [None, None] and is_idle(db)
 
 
-def test_an_interrupted_call_raises_and_leaves_its_place_to_a_waiter(db, monkeypatch):
+def test_an_interrupted_call_raises_and_leaves_its_place_to_a_waiter(db):
     async def meet_a_waiter():
         met.add("waiter")
-        places._line["waiter"] = admission
 
     def call():
         met.clear()
         run(places.run(meet_a_waiter))
 
-    monkeypatch.setitem(globals(), "TimeLimit", RuntimeError)  # as a changed line raises
-    runtime = db._inner._session.runtime
-    places, admission, met = Semaphore(runtime, 1), runtime.mailbox(), set()
-    for place in everywhere(call, within=f"{LIBRARY}/_net/semaphore.py"):
-        assert not places._line and (not met or run(admission.get(0))), place
-        assert not places._calls, place
-        admission = runtime.mailbox()
+    places, met = db._inner._session.runtime.semaphore(1), set()
+    for place in everywhere(call):
+        is_woken = run(places._vacancy.get(0))
+        assert not places._calls and (is_woken or not met), place
 
 
 def test_an_interrupted_pause_does_not_block_later_ones(db):

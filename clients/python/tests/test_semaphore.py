@@ -6,31 +6,93 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from conftest import until
 
+import insi
 import insi.aio
-from insi._net.semaphore import Semaphore
+from insi._net.semaphore import BargingSemaphore
 from insi._net.threads import run
 
 
-def test_a_handler_that_calls_again_at_once_finishes_before_those_that_wait():
-    """If they took turns, all handlers of an overloaded worker would miss their timeout."""
-
-    async def call(name):
-        order.append(name)
-        await asyncio.sleep(0)
-
-    async def handle(places, name):
-        for _ in range(3):
-            await places.run(call, name)
+def test_a_task_waits_only_for_the_calls_ahead_of_it():
+    async def read_in_a_loop(db):
+        for _ in range(20):
+            await db.get("k")
+            finished.append(None)
 
     async def main():
         async with insi.aio.connect() as db:
-            places = Semaphore(db._session.runtime, 1)
-            await asyncio.gather(*(handle(places, name) for name in "abc"))
+            others = asyncio.gather(*(read_in_a_loop(db) for _ in range(200)))
+            await asyncio.sleep(0)  # all have begun
+            await db.get("k")
+            waited_for = len(finished)
+            await others
+        return waited_for
 
-    order = []
+    finished = []
+    assert asyncio.run(main()) < 1000
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_drawn_cancellations_lose_no_place(seed):
+    async def call(steps):
+        running.add(task := asyncio.current_task())
+        try:
+            assert len(running) <= count
+            for _ in range(steps):
+                await asyncio.sleep(0)
+        finally:
+            running.discard(task)
+
+    async def main():
+        async with insi.aio.connect() as db, asyncio.timeout(30):
+            places = db._session.runtime.semaphore(count)
+            tasks = [asyncio.create_task(places.run(call, draw.randrange(3))) for _ in range(40)]
+            while waiting := [task for task in tasks if not task.done()]:
+                draw.choice(waiting[: 2 * count]).cancel()
+                await asyncio.sleep(0)
+            assert not any(task.exception() for task in tasks if not task.cancelled())
+            everybody = asyncio.Barrier(count)  # it takes all places at once
+            await asyncio.gather(*(places.run(everybody.wait) for _ in range(count)))
+
+    draw, running = random.Random(seed), set()
+    count = draw.randint(1, 4)
     asyncio.run(main())
-    assert order in [[name for name in names for _ in range(3)] for names in ("abc", "acb")]
+
+
+class HeldMailbox:
+    """Its waiters run only when the test lets them, like threads that wait for the GIL."""
+
+    def __init__(self, mailbox):
+        self.put, self.empty, self._get = mailbox.put, mailbox.empty, mailbox.get
+        self.waits, self.may_run = [], threading.Event()
+
+    async def get(self):
+        self.waits.append(None)
+        self.may_run.wait(30)
+        return await self._get(30)
+
+
+def test_a_thread_that_calls_again_at_once_passes_those_that_wait_and_wakes_only_one(db):
+    """If they took turns, all handlers of an overloaded worker would miss their timeout."""
+
+    async def note(name):
+        order.append(name)
+
+    async def let_others_wait():
+        others.extend(threads.submit(run, places.run(note, "other")) for _ in range(3))
+        until(lambda: len(held.waits) == 3)
+
+    order, others, vacancy = [], [], db._inner._session.runtime.mailbox()
+    places = BargingSemaphore(held := HeldMailbox(vacancy), 1)
+    with ThreadPoolExecutor(3) as threads:
+        run(places.run(let_others_wait))
+        for _ in range(5):
+            run(places.run(note, "again"))
+        wakeups = len(vacancy._items)
+        held.may_run.set()
+        assert [other.result(20) for other in others] == [None] * 3
+    assert (order, wakeups) == (["again"] * 5 + ["other"] * 3, 1)
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -51,8 +113,8 @@ def test_drawn_threads_keep_the_limit_and_all_get_a_place(db, seed):
 
     session, draw, running = db._inner._session, random.Random(seed), set()
     count = draw.randint(1, 4)
-    places, everybody = Semaphore(session.runtime, count), threading.Barrier(count)
+    places, everybody = session.runtime.semaphore(count), threading.Barrier(count)
     plans = [draw.choices([0, 0, 0.001], k=draw.randrange(30)) for _ in range(count * 5)]
     with ThreadPoolExecutor(len(plans)) as threads:
         list(threads.map(handle, plans))
-    assert not places._calls and not places._line
+    assert not places._calls

@@ -15,6 +15,7 @@ from yarl import URL
 
 from .._callbacks import EXITS
 from .runtime import CONNECT_TIMEOUT, Coro, Exchange, Headers, NetworkError, T
+from .semaphore import FairSemaphore
 from .tracer import ROUTINE_PATHS, UNTRACED, Tracer
 
 _FAILURES = (aiohttp.ClientError, OSError)
@@ -286,6 +287,9 @@ class AsyncioRuntime:
 
     def mailbox(self) -> _Mailbox[Any]:
         return _Mailbox()
+
+    def semaphore(self, count: int) -> FairSemaphore:
+        return FairSemaphore(_Mailbox(), count)
 
     def spawn(self, coroutine: Coro[None]) -> _Task:
         task = self._own_loop().create_task(coroutine, name="insi")

@@ -117,6 +117,11 @@ class Mailbox(Protocol[T]):
         """The oldest item, or None after `timeout`."""
 
 
+class Semaphore(Protocol):
+    async def run(self, call: Callable[..., Coro[T]], *arguments: Any) -> T:
+        """This is not a context manager, because an interruption can skip `__aexit__`."""
+
+
 class Task(Protocol):
     def has_ended(self) -> bool: ...
 
@@ -146,6 +151,8 @@ class Runtime(Protocol):
     def flag(self) -> Flag: ...
 
     def mailbox(self) -> Mailbox[Any]: ...
+
+    def semaphore(self, count: int) -> Semaphore: ...
 
     def spawn(self, coroutine: Coro[None]) -> Task: ...
 

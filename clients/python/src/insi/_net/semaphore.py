@@ -1,44 +1,54 @@
-"""Limits how many calls run at once."""
+"""Limits how many calls run at once. Those of `threading` and `asyncio` are much slower."""
 
-from collections import OrderedDict
 from collections.abc import Callable
 from typing import Any
 
 from .fork import park_inherited_task
-from .runtime import Coro, Mailbox, Runtime, T
+from .runtime import Coro, Mailbox, T
 
 
-class Semaphore:
-    """Every call passes one.
+class FairSemaphore:
+    """For asyncio, whose mailbox hands an item to the task that has waited longest."""
 
-    A free place goes to whoever asks first, so a handler that calls again at once usually keeps
-    its place. If all took turns, every handler of an overloaded worker would miss its timeout.
-
-    Those of `threading` and `asyncio` are slower, and lose a place to an interruption. This one
-    knows its calls, so one can leave without knowing how far it came. It has no lock, which a
-    signal's handler could find taken.
-    """
-
-    def __init__(self, runtime: Runtime, count: int) -> None:
-        self._runtime, self._count = runtime, count
-        self._calls: set[object] = set()  # those that run, or are trying to
-        self._line: OrderedDict[object, Mailbox[bool]] = OrderedDict()
+    def __init__(self, places: Mailbox[bool], count: int) -> None:
+        self._places = places
+        for _ in range(count):
+            places.put(True)
 
     async def run(self, call: Callable[..., Coro[T]], *arguments: Any) -> T:
-        """This is not a context manager, because an interruption can skip `__aexit__`."""
+        park_inherited_task()  # before it takes a place of the child
+        await self._places.get()
+        try:
+            return await call(*arguments)
+        finally:
+            self._places.put(True)
+
+
+class BargingSemaphore:
+    """For threads. A free place goes to whoever asks first.
+
+    So a handler that calls again at once usually keeps its place. If all took turns, every call
+    would cost another switch of threads, and every handler of an overloaded worker would miss its
+    timeout.
+
+    It knows its calls, so an interrupted one can leave without knowing how far it came. It has no
+    lock, which a signal's handler could find taken.
+    """
+
+    def __init__(self, vacancy: Mailbox[bool], count: int) -> None:
+        self._vacancy, self._count = vacancy, count
+        self._calls: set[object] = set()  # those that run, or are trying to
+
+    async def run(self, call: Callable[..., Coro[T]], *arguments: Any) -> T:
         park_inherited_task()  # before it takes a place of the child
         turn = object()
         try:
             self._calls.add(turn)
             while len(self._calls) > self._count:
-                self._calls.discard(turn)
-                admission = self._line[turn] = self._runtime.mailbox()
-                self._wake()  # another thread may have left meanwhile
-                await admission.get()
-                self._line.pop(turn, None)
-                turn = object()  # the thread that woke it may still remove the old one
+                self._leave(turn)  # another thread may have left meanwhile, and seen no vacancy
+                await self._vacancy.get()
                 self._calls.add(turn)
-                self._wake()  # two that left together may both have woken this one
+                self._wake()
             return await call(*arguments)
         finally:
             try:
@@ -48,19 +58,10 @@ class Semaphore:
                 raise
 
     def _leave(self, turn: object) -> None:
-        self._line.pop(turn, None)
         self._calls.discard(turn)
         self._wake()
 
     def _wake(self) -> None:
-        """Lets the first waiter try again, if a place is free."""
-        if self._line and len(self._calls) < self._count and (first := self._first()):
-            turn, admission = first
-            admission.put(True)  # first, so that an interruption loses no waiter
-            self._line.pop(turn, None)
-
-    def _first(self) -> tuple[object, Mailbox[bool]] | None:
-        """Between `iter` and `next`, another thread could run and change the line."""
-        for first in self._line.items():
-            return first
-        return None
+        """Wakes one waiter, which wakes the next. More would mostly find their places taken."""
+        if len(self._calls) < self._count and self._vacancy.empty():
+            self._vacancy.put(True)

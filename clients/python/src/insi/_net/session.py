@@ -42,7 +42,6 @@ from .runtime import (
     now,
     parse_json,
 )
-from .semaphore import Semaphore
 from .tracer import Tracer
 from .url import Endpoints, Secret, parse
 
@@ -141,8 +140,8 @@ class Session:
         self._runtime = self._make_runtime(self._headers)
         self._resources: dict[Resource, None] = {}
         self._slots: list[tuple[str, int]] = []  # the idle ones, with their last numbers
-        self._calls = Semaphore(self._runtime, _CONNECTIONS)
-        self._uploads = Semaphore(self._runtime, _CONNECTIONS)
+        self._calls = self._runtime.semaphore(_CONNECTIONS)
+        self._uploads = self._runtime.semaphore(_CONNECTIONS)
         self.result_waits: set[object] = set()  # those that have a connection
         self.push_lines: dict[tuple[str, str], deque[Mailbox[float]]] = {}  # by queue and order key
         self.closed = self._runtime.flag()

@@ -12,6 +12,7 @@ from typing import Any, Generic, cast
 from .fork import Owner, may_start_threads, park_inherited_task, task_owner
 from .http import Pool, Response
 from .runtime import Coro, Exchange, Headers, T, now
+from .semaphore import BargingSemaphore
 
 NEEDS_ASYNCIO = "asynchronous code needs a client of insi.aio.connect()"
 
@@ -41,8 +42,10 @@ def _sleep(waiter: threading.Lock, timeout: float | None) -> bool:
 
 def _wake(waiter: threading.Lock) -> None:
     if waiter.locked():
-        with contextlib.suppress(RuntimeError):  # another thread was faster
+        try:
             waiter.release()
+        except RuntimeError:  # another thread was faster; `suppress` is too slow for this path
+            return
 
 
 class _Flag:
@@ -79,6 +82,7 @@ class _Mailbox(Generic[T]):
     def __init__(self) -> None:
         self._items: deque[T] = deque()
         self._waiter = threading.Lock()  # free if an item may have come
+        self._waiter.acquire()
 
     def put(self, item: T) -> None:
         self._items.append(item)
@@ -92,8 +96,10 @@ class _Mailbox(Generic[T]):
         try:
             while self._items or _sleep(self._waiter, end and end - now()):
                 if self._items:
-                    with contextlib.suppress(IndexError):  # another thread was faster
+                    try:
                         return self._items.popleft()
+                    except IndexError:  # another thread was faster
+                        continue
             return None
         finally:
             if self._items:
@@ -157,6 +163,9 @@ class ThreadRuntime:
 
     def mailbox(self) -> _Mailbox[Any]:
         return _Mailbox()
+
+    def semaphore(self, count: int) -> BargingSemaphore:
+        return BargingSemaphore(_Mailbox(), count)
 
     def spawn(self, coroutine: Coro[None]) -> _Task:
         return _Task(coroutine)
