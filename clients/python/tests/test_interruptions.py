@@ -156,19 +156,20 @@ def test_threads_that_wait_for_a_connection_get_that_of_an_interrupted_call(monk
             assert db.get("k") is None
 
     monkeypatch.setattr("insi._net.session._CONNECTIONS", 1)
-    done, within = threading.Event(), f"{LIBRARY}/_net/semaphore.py"
+    done, within = threading.Event(), f"{LIBRARY}/_net/threads.py"
     with insi.connect() as db, ThreadPoolExecutor() as threads:
         others = [threads.submit(read) for _ in range(2)]
         try:
-            for point in [*range(20)] * 3:
+            for point in [*range(40)] * 3:
                 interrupt(lambda: db.get("k"), point, time_limit, within)
         finally:
             done.set()
         assert [other.result(30) for other in others] == [None, None] and is_idle(db)
 
 
-def test_an_interrupted_call_raises_and_leaves_its_place_to_a_waiter(db):
+def test_an_interrupted_call_raises_and_wakes_a_waiter(db):
     async def meet_a_waiter():
+        places._vacancy.acquire(blocking=False)  # as a waiter does before it sleeps
         met.add("waiter")
 
     def call():
@@ -177,8 +178,7 @@ def test_an_interrupted_call_raises_and_leaves_its_place_to_a_waiter(db):
 
     places, met = db._inner._session.runtime.semaphore(1), set()
     for place in everywhere(call):
-        is_woken = run(places._vacancy.get(0))
-        assert not places._calls and (is_woken or not met), place
+        assert not places._calls and not (met and places._vacancy.locked()), place
 
 
 def test_an_interrupted_pause_does_not_block_later_ones(db):

@@ -10,7 +10,6 @@ from conftest import until
 
 import insi
 import insi.aio
-from insi._net.semaphore import BargingSemaphore
 from insi._net.threads import run
 
 
@@ -60,20 +59,21 @@ def test_drawn_cancellations_lose_no_place(seed):
     asyncio.run(main())
 
 
-class HeldMailbox:
+class HeldLock:
     """Its waiters run only when the test lets them, like threads that wait for the GIL."""
 
-    def __init__(self, mailbox):
-        self.put, self.empty, self._get = mailbox.put, mailbox.empty, mailbox.get
+    def __init__(self, places):
+        self._lock, places._vacancy = places._vacancy, self
+        self._lock.acquire()
+        self.locked, self.release = self._lock.locked, self._lock.release
         self.waits, self.may_run = [], threading.Event()
 
-    async def get(self):
+    def acquire(self, timeout):
         self.waits.append(None)
-        self.may_run.wait(30)
-        return await self._get(30)
+        assert self.may_run.wait(30) and self._lock.acquire(timeout=30)
 
 
-def test_a_thread_that_calls_again_at_once_passes_those_that_wait_and_wakes_only_one(db):
+def test_a_thread_that_calls_again_at_once_passes_those_that_wait(db):
     """If they took turns, all handlers of an overloaded worker would miss their timeout."""
 
     async def note(name):
@@ -83,16 +83,48 @@ def test_a_thread_that_calls_again_at_once_passes_those_that_wait_and_wakes_only
         others.extend(threads.submit(run, places.run(note, "other")) for _ in range(3))
         until(lambda: len(held.waits) == 3)
 
-    order, others, vacancy = [], [], db._inner._session.runtime.mailbox()
-    places = BargingSemaphore(held := HeldMailbox(vacancy), 1)
+    order, others = [], []
+    held = HeldLock(places := db._inner._session.runtime.semaphore(1))
     with ThreadPoolExecutor(3) as threads:
         run(places.run(let_others_wait))
         for _ in range(5):
             run(places.run(note, "again"))
-        wakeups = len(vacancy._items)
         held.may_run.set()
-        assert [other.result(20) for other in others] == [None] * 3
-    assert (order, wakeups) == (["again"] * 5 + ["other"] * 3, 1)
+        assert [other.result() for other in others] == [None] * 3
+    assert order == ["again"] * 5 + ["other"] * 3
+
+
+def test_one_wakeup_fills_all_free_places(db):
+    async def meet():
+        return both.wait(20)
+
+    async def let_others_wait():
+        others.extend(threads.submit(run, places.run(meet)) for _ in range(2))
+        until(lambda: len(held.waits) == 2)
+
+    both, others = threading.Barrier(2), []
+    held = HeldLock(places := db._inner._session.runtime.semaphore(2))
+    with ThreadPoolExecutor(2) as threads:
+        run(places.run(places.run, let_others_wait))
+        held.may_run.set()
+        assert {other.result() for other in others} == {0, 1}
+
+
+def test_a_place_that_is_freed_while_another_thread_tries_it_has_a_wakeup(db):
+    class Calls(set):
+        def __len__(self):
+            count = super().__len__()
+            if "other" in self:
+                self.discard("other")  # it leaves now, and still counts the one that tries
+            return count
+
+    async def call():
+        return "admitted"
+
+    held = HeldLock(places := db._inner._session.runtime.semaphore(1))
+    held.may_run.set()
+    places._calls = Calls({"other"})
+    assert run(places.run(call)) == "admitted"
 
 
 @pytest.mark.parametrize("seed", range(20))

@@ -14,8 +14,8 @@ import aiohttp
 from yarl import URL
 
 from .._callbacks import EXITS
+from .fork import park_inherited_task
 from .runtime import CONNECT_TIMEOUT, Coro, Exchange, Headers, NetworkError, T
-from .semaphore import FairSemaphore
 from .tracer import ROUTINE_PATHS, UNTRACED, Tracer
 
 _FAILURES = (aiohttp.ClientError, OSError)
@@ -195,6 +195,23 @@ class _Flag(_Mailbox[bool]):
         return self.is_set() or await self.get(timeout) or self.is_set()
 
 
+class _Semaphore:
+    """A free place goes to the task that has waited longest."""
+
+    def __init__(self, count: int) -> None:
+        self._places = _Mailbox[bool]()
+        for _ in range(count):
+            self._places.put(True)
+
+    async def run(self, call: Callable[..., Coro[T]], *arguments: Any) -> T:
+        park_inherited_task()  # before it takes a place of the child
+        await self._places.get()
+        try:
+            return await call(*arguments)
+        finally:
+            self._places.put(True)
+
+
 class _Task:
     def __init__(self, task: asyncio.Task[None]) -> None:
         self._task = task
@@ -288,8 +305,8 @@ class AsyncioRuntime:
     def mailbox(self) -> _Mailbox[Any]:
         return _Mailbox()
 
-    def semaphore(self, count: int) -> FairSemaphore:
-        return FairSemaphore(_Mailbox(), count)
+    def semaphore(self, count: int) -> _Semaphore:
+        return _Semaphore(count)
 
     def spawn(self, coroutine: Coro[None]) -> _Task:
         task = self._own_loop().create_task(coroutine, name="insi")

@@ -118,6 +118,8 @@ class Mailbox(Protocol[T]):
 
 
 class Semaphore(Protocol):
+    """Every call passes one. Those of `threading` and `asyncio` are much slower."""
+
     async def run(self, call: Callable[..., Coro[T]], *arguments: Any) -> T:
         """This is not a context manager, because an interruption can skip `__aexit__`."""
 

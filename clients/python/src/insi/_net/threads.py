@@ -12,7 +12,6 @@ from typing import Any, Generic, cast
 from .fork import Owner, may_start_threads, park_inherited_task, task_owner
 from .http import Pool, Response
 from .runtime import Coro, Exchange, Headers, T, now
-from .semaphore import BargingSemaphore
 
 NEEDS_ASYNCIO = "asynchronous code needs a client of insi.aio.connect()"
 
@@ -107,6 +106,50 @@ class _Mailbox(Generic[T]):
             park_inherited_task()
 
 
+class _Semaphore:
+    """A free place goes to whoever asks first, so a thread that calls again usually keeps its own.
+
+    If all took turns, every call would cost another switch of threads, and every handler of an
+    overloaded worker would miss its timeout.
+
+    It knows its calls, so an interrupted one can leave without knowing how far it came. A wakeup is
+    a single step, so a signal's handler can neither tear one, nor block the next.
+    """
+
+    def __init__(self, count: int) -> None:
+        self._count = count
+        self._calls: set[object] = set()  # those that run, or are trying to
+        self._vacancy = threading.Lock()  # free if a place may be
+
+    async def run(self, call: Callable[..., Coro[T]], *arguments: Any) -> T:
+        park_inherited_task()  # before it takes a place of the child
+        turn = object()
+        try:
+            self._calls.add(turn)
+            while len(self._calls) > self._count:
+                self._leave(turn)  # another thread may have left meanwhile, and seen no vacancy
+                _sleep(self._vacancy, None)
+                park_inherited_task()
+                self._calls.add(turn)
+                self._wake_one()
+            return await call(*arguments)
+        finally:
+            try:
+                self._leave(turn)
+            except BaseException:  # it was interrupted, and is safe to repeat
+                self._leave(turn)
+                raise
+
+    def _leave(self, turn: object) -> None:
+        self._calls.discard(turn)
+        self._wake_one()
+
+    def _wake_one(self) -> None:
+        """That one wakes the next. More at once would mostly find their places taken."""
+        if len(self._calls) < self._count:
+            _wake(self._vacancy)
+
+
 class _Task:
     def __init__(self, coroutine: Coro[None]) -> None:
         park_inherited_task()
@@ -164,8 +207,8 @@ class ThreadRuntime:
     def mailbox(self) -> _Mailbox[Any]:
         return _Mailbox()
 
-    def semaphore(self, count: int) -> BargingSemaphore:
-        return BargingSemaphore(_Mailbox(), count)
+    def semaphore(self, count: int) -> _Semaphore:
+        return _Semaphore(count)
 
     def spawn(self, coroutine: Coro[None]) -> _Task:
         return _Task(coroutine)
