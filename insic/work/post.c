@@ -24,6 +24,7 @@ struct post_pool { /* in memory that all slots share */
     _Atomic unsigned failures;
     _Atomic uint64_t quiet_until_ms; /* boot time until which a 429 is not reported */
     _Atomic uint64_t outcome_ms;     /* boot time of the last outcome */
+    _Atomic uint64_t job_outcome_ms; /* the same, without probes */
     _Atomic bool has_reported_unused;
     _Atomic bool is_checking, is_checked; /* that the route refuses wrong secrets */
 };
@@ -36,8 +37,9 @@ struct post { /* one slot; the times are boot time */
     uint64_t trusted_until_ms; /* a later job needs a probe */
     uint64_t rest_until_ms;    /* the slot sends nothing before */
     bool was_unavailable;      /* its last job got REPLY_UNAVAILABLE */
-    bool is_throttled;         /* its last job, or a probe since then, has met a rate limiter */
-    bool has_waited;           /* for a probe after a lasting 429, and no job has passed since */
+    uint64_t lasting_429_ms;   /* when it last began to wait for a probe after a lasting 429 */
+    /* Its last job, or a probe since then, has met a rate limiter, whose turn is due by then. */
+    uint64_t throttled_until_ms;
 };
 
 /* ---- probes ---- */
@@ -53,9 +55,15 @@ static bool post_wait_until(uint64_t until_ms)
     return false;
 }
 
-static void post_report_throttling(const struct post *post, const struct route_reply *reply)
+static uint64_t post_turn_ms(const struct post *post)
+{
+    return POST_TURN_TIMES * post->work->refusal_ms;
+}
+
+static void post_note_throttling(struct post *post, const struct route_reply *reply)
 {
     const uint64_t now_ms = clock_boot_ms();
+    post->throttled_until_ms = now_ms + reply->delay_ms + post_turn_ms(post);
     if (atomic_exchange(&post->pool->quiet_until_ms, now_ms + POST_QUIET_MS) <= now_ms)
         print_error("Warning",
                     "%s limits its rate (HTTP %ld), so jobs wait; exempt it from rate limiters",
@@ -90,9 +98,8 @@ static enum reply_kind post_probe(struct post *post)
         if (atomic_exchange(&post->pool->failures, 0) != 0)
             print_note("The route is ready.");
     } else if (reply.kind == REPLY_THROTTLED) {
-        post->is_throttled = true;
         post->rest_until_ms = clock_boot_ms() + reply.delay_ms;
-        post_report_throttling(post, &reply);
+        post_note_throttling(post, &reply);
     } else if (!child_is_stopping()) {
         post_report_outage(post, &reply);
     }
@@ -193,19 +200,19 @@ static int post_commit(struct post *post, struct route_reply *reply)
 
 static bool post_has_recent_outcome(const struct post *post)
 {
-    return clock_boot_ms() <
-           atomic_load(&post->pool->outcome_ms) + POST_TURN_TIMES * post->work->refusal_ms;
+    return clock_boot_ms() < atomic_load(&post->pool->outcome_ms) + post_turn_ms(post);
 }
 
 /* The next job gets no probe, because that would take its turn at the rate limiter. But if nothing
  * passes for long, the slot probes again: jobs that keep returning would hide a stalled queue. It
- * does so only once, or probes would take every turn of a limiter whose turns are rare. */
+ * does so only once until a job passes, or probes would take every turn where turns are rare. */
 static int post_throttle(struct post *post, const struct route_reply *reply)
 {
-    post_report_throttling(post, reply);
-    post->is_ready = post->has_waited || post_has_recent_outcome(post);
-    post->has_waited |= !post->is_ready;
-    post->is_throttled = true;
+    const bool has_waited = post->lasting_429_ms > atomic_load(&post->pool->job_outcome_ms);
+    post_note_throttling(post, reply);
+    post->is_ready = has_waited || post_has_recent_outcome(post);
+    if (!post->is_ready)
+        post->lasting_429_ms = clock_boot_ms();
     post->rest_until_ms = clock_boot_ms() + POST_REST_MS;
     return work_give_back(post->work, reply->has_delay ? reply->delay_ms : POST_REST_MS);
 }
@@ -258,7 +265,7 @@ static int post_settle(struct post *post, struct route_reply *reply)
 /* A job that an outage has failed must not fail again in a slot that has not met the outage yet. */
 static bool post_may_send(struct post *post)
 {
-    if (post->is_throttled) /* see post_throttle */
+    if (clock_boot_ms() < post->throttled_until_ms) /* see post_throttle */
         return true;
     if (clock_boot_ms() < post->trusted_until_ms && atomic_load(&post->pool->failures) == 0)
         return true;
@@ -279,9 +286,9 @@ static void post_send(struct post *post, struct route_reply *reply)
 {
     route_send_job(&post->route, reply);
     post_learn(post, reply);
-    post->is_throttled = false;
+    post->throttled_until_ms = 0;
     if (reply_has_outcome(reply))
-        post->has_waited = false;
+        atomic_store(&post->pool->job_outcome_ms, clock_boot_ms());
     const bool is_unavailable = reply->kind == REPLY_UNAVAILABLE;
     if (is_unavailable && post_meets_limiter(post))
         reply->kind = REPLY_THROTTLED;

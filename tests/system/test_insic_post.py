@@ -383,6 +383,43 @@ def test_a_lasting_429_lets_the_queue_look_stalled(work, api, route, insic):
         assert await_drained(api)["completed"] == 1
 
 
+@pytest.mark.slow
+def test_a_second_lasting_429_stops_also_a_slot_that_had_no_job_between(work, api, route, insic):
+    def ban(_):
+        both_slots.wait(30)
+        route.outage = Answer(429)
+        return route.outage
+
+    insic.environment["INSI_TEST_REFUSAL_PATIENCE"] = "1"
+    both_slots = threading.Barrier(2)
+    fill(api, **ONCE)
+    with work("--jobs", "2"):
+        for bans in (1, 2):
+            route.usual = ban
+            jobs = [api.push("q", value).json["job"] for value in "ab"]
+            until(lambda: route.outage, "the ban begins")
+            expect(api.queue_remove("q", jobs[:1]), 200)
+            until(lambda: api.queue_length("q").json["oldest"] > 2, "the job stays ready", 30, 0.2)
+            route.usual, route.outage = DONE, None
+            assert await_drained(api)["completed"] == bans
+
+
+@pytest.mark.slow
+def test_an_old_429_does_not_send_a_job_into_an_outage(insic, route):
+    def late():
+        time.sleep(5.5)  # the idle time is the scenario
+        route.outage = Answer(500)
+        return popped()
+
+    insic.environment["INSI_TEST_REFUSAL_PATIENCE"] = "1"
+    respond, limits = route.respond, [Answer(429, headers={"Retry-After": "0"})]
+    route.respond = lambda asked: limits.pop() if limits else respond(asked)
+    with Script(insic, pop=[late]) as server, start_worker(insic, route) as running:
+        running.wait_error("is not ready")
+        assert running.end(signal.SIGTERM).status == 0
+    assert (route.jobs, settlements(server)) == ([], [{"counts": False}])
+
+
 def draw_limiter():
     """Slots, jobs, the seconds between turns, and whether a 429 has Retry-After."""
     chance = random.Random(seeds.draw())
