@@ -32,6 +32,21 @@ def test_a_task_waits_only_for_the_calls_ahead_of_it():
     assert asyncio.run(main()) < 1000
 
 
+def test_tasks_get_their_places_in_order():
+    async def note(name):
+        order.append(name)
+        await asyncio.sleep(0)
+
+    async def main():
+        async with insi.aio.connect() as db:
+            places = db._session.runtime.semaphore(1)
+            await asyncio.gather(*(places.run(note, name) for name in "abcd"))
+
+    order = []
+    asyncio.run(main())
+    assert order == list("abcd")
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_drawn_cancellations_lose_no_place(seed):
     async def call(steps):
