@@ -22,6 +22,7 @@
 struct post_pool { /* in memory that all slots share */
     /* A bit for each class of statuses with which probes have failed since one has passed. */
     _Atomic unsigned failures;
+    _Atomic bool has_outage;         /* one of those failures cannot be due to a rate limiter */
     _Atomic uint64_t quiet_until_ms; /* boot time until which a 429 is not reported */
     _Atomic uint64_t outcome_ms;     /* boot time of the last outcome */
     _Atomic uint64_t job_outcome_ms; /* the same, without probes */
@@ -37,9 +38,8 @@ struct post { /* one slot; the times are boot time */
     uint64_t trusted_until_ms; /* a later job needs a probe */
     uint64_t rest_until_ms;    /* the slot sends nothing before */
     bool was_unavailable;      /* its last job got REPLY_UNAVAILABLE */
+    bool is_throttled;         /* its last job, or a probe since then, has met a rate limiter */
     uint64_t lasting_429_ms;   /* when it last began to wait for a probe after a lasting 429 */
-    /* Its last job, or a probe since then, has met a rate limiter, whose turn is due by then. */
-    uint64_t throttled_until_ms;
 };
 
 /* ---- probes ---- */
@@ -55,15 +55,9 @@ static bool post_wait_until(uint64_t until_ms)
     return false;
 }
 
-static uint64_t post_turn_ms(const struct post *post)
-{
-    return POST_TURN_TIMES * post->work->refusal_ms;
-}
-
-static void post_note_throttling(struct post *post, const struct route_reply *reply)
+static void post_report_throttling(const struct post *post, const struct route_reply *reply)
 {
     const uint64_t now_ms = clock_boot_ms();
-    post->throttled_until_ms = now_ms + reply->delay_ms + post_turn_ms(post);
     if (atomic_exchange(&post->pool->quiet_until_ms, now_ms + POST_QUIET_MS) <= now_ms)
         print_error("Warning",
                     "%s limits its rate (HTTP %ld), so jobs wait; exempt it from rate limiters",
@@ -75,6 +69,8 @@ static void post_report_outage(const struct post *post, const struct route_reply
 {
     const unsigned bit = 1u << (reply->answer.status / 100 % 10);
     const char *advice = route_advise(reply);
+    if (reply->kind != REPLY_UNAVAILABLE)
+        atomic_store(&post->pool->has_outage, true);
     if ((atomic_fetch_or(&post->pool->failures, bit) & bit) == 0)
         print_error(post->work->is_burst ? "Error" : "Warning",
                     "%s is not ready, so jobs wait: %.*s%s%s", post->route.target.name,
@@ -95,11 +91,13 @@ static enum reply_kind post_probe(struct post *post)
     route_probe(&post->route, post->route.secret, &reply);
     post_learn(post, &reply);
     if (reply.kind == REPLY_READY) {
+        atomic_store(&post->pool->has_outage, false);
         if (atomic_exchange(&post->pool->failures, 0) != 0)
             print_note("The route is ready.");
     } else if (reply.kind == REPLY_THROTTLED) {
+        post->is_throttled = true;
         post->rest_until_ms = clock_boot_ms() + reply.delay_ms;
-        post_note_throttling(post, &reply);
+        post_report_throttling(post, &reply);
     } else if (!child_is_stopping()) {
         post_report_outage(post, &reply);
     }
@@ -200,7 +198,8 @@ static int post_commit(struct post *post, struct route_reply *reply)
 
 static bool post_has_recent_outcome(const struct post *post)
 {
-    return clock_boot_ms() < atomic_load(&post->pool->outcome_ms) + post_turn_ms(post);
+    return clock_boot_ms() <
+           atomic_load(&post->pool->outcome_ms) + POST_TURN_TIMES * post->work->refusal_ms;
 }
 
 /* The next job gets no probe, because that would take its turn at the rate limiter. But if nothing
@@ -209,10 +208,11 @@ static bool post_has_recent_outcome(const struct post *post)
 static int post_throttle(struct post *post, const struct route_reply *reply)
 {
     const bool has_waited = post->lasting_429_ms > atomic_load(&post->pool->job_outcome_ms);
-    post_note_throttling(post, reply);
+    post_report_throttling(post, reply);
     post->is_ready = has_waited || post_has_recent_outcome(post);
     if (!post->is_ready)
         post->lasting_429_ms = clock_boot_ms();
+    post->is_throttled = true;
     post->rest_until_ms = clock_boot_ms() + POST_REST_MS;
     return work_give_back(post->work, reply->has_delay ? reply->delay_ms : POST_REST_MS);
 }
@@ -265,7 +265,7 @@ static int post_settle(struct post *post, struct route_reply *reply)
 /* A job that an outage has failed must not fail again in a slot that has not met the outage yet. */
 static bool post_may_send(struct post *post)
 {
-    if (clock_boot_ms() < post->throttled_until_ms) /* see post_throttle */
+    if (post->is_throttled && !atomic_load(&post->pool->has_outage)) /* see post_throttle */
         return true;
     if (clock_boot_ms() < post->trusted_until_ms && atomic_load(&post->pool->failures) == 0)
         return true;
@@ -286,7 +286,7 @@ static void post_send(struct post *post, struct route_reply *reply)
 {
     route_send_job(&post->route, reply);
     post_learn(post, reply);
-    post->throttled_until_ms = 0;
+    post->is_throttled = false;
     if (reply_has_outcome(reply))
         atomic_store(&post->pool->job_outcome_ms, clock_boot_ms());
     const bool is_unavailable = reply->kind == REPLY_UNAVAILABLE;

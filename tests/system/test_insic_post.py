@@ -404,20 +404,28 @@ def test_a_second_lasting_429_stops_also_a_slot_that_had_no_job_between(work, ap
             assert await_drained(api)["completed"] == bans
 
 
-@pytest.mark.slow
-def test_an_old_429_does_not_send_a_job_into_an_outage(insic, route):
-    def late():
-        time.sleep(5.5)  # the idle time is the scenario
-        route.outage = Answer(500)
-        return popped()
+def test_an_old_429_does_not_send_a_job_into_a_known_outage(work, api, route):
+    def limit(asked):
+        if next(requests) >= 2:
+            return respond(asked)
+        both_slots.wait(30)
+        return Answer(429)
 
-    insic.environment["INSI_TEST_REFUSAL_PATIENCE"] = "1"
-    respond, limits = route.respond, [Answer(429, headers={"Retry-After": "0"})]
-    route.respond = lambda asked: limits.pop() if limits else respond(asked)
-    with Script(insic, pop=[late]) as server, start_worker(insic, route) as running:
+    def is_settled():
+        queue = api.queue_length("q").json
+        return len(route.jobs) > 1 or (queue["length"] and queue["oldest"] > 0)
+
+    respond, requests, both_slots = route.respond, itertools.count(), threading.Barrier(2)
+    route.respond = limit
+    fill(api, **ONCE)
+    with work("--jobs", "2") as running:
+        until(lambda: api.queue_length("q").json["waiting"] == 2, "both slots pop")
+        route.outage = Answer(500)
+        api.push("q", "first")
         running.wait_error("is not ready")
-        assert running.end(signal.SIGTERM).status == 0
-    assert (route.jobs, settlements(server)) == ([], [{"counts": False}])
+        api.push("q", "second")
+        until(is_settled, "the second job is sent or waits")
+    assert [job["value"] for job in route.jobs] == ["first"]
 
 
 def draw_limiter():
@@ -428,7 +436,9 @@ def draw_limiter():
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "case", [(1, 1, 8, False), (4, 1, 2, True), *[pytest.param(None, marks=pytest.mark.long)] * 4]
+    "case",
+    [(1, 1, 8, False), (4, 1, 2, True)]
+    + [pytest.param(case, marks=pytest.mark.long) for case in [(8, 1, 2, True), *[None] * 4]],
 )
 def test_the_probes_of_a_slot_take_at_most_three_turns_from_a_job(work, api, route, insic, case):
     """One at its start, one after it was idle, and one after a lasting 429."""
