@@ -2,7 +2,7 @@
 #
 # Users and what they use: procs/{raft,storage,cacheq,events,gateway} -> procs/process -> ipc,
 # shm -> base; the three state workers also procs/worker, raft also procs/raft/core (-> base alone);
-# insid-supervisor -> base, shm/board; insic -> base.
+# insid-supervisor -> base, shm/pages; insic -> base.
 
 BUILD   ?= build$(if $(SAN),-san)
 CC      ?= gcc
@@ -281,8 +281,7 @@ $(1): $$(call obj,$(2)) $(3) $(filter $(LIB_H2O) $(LIB_LMDB),$(4)) $(RECIPES) $(
 	$$(call say,LD,$$@)
 	$$(Q)$$(CC) $$(CFLAGS_ALL) $$(LDFLAGS_ALL) -o $$@ $$(filter %.o,$$^) $(3) $(4)
 endef
-INSID_ALL := $(INSID_SRC) $(addprefix shm/,board.c load.c metrics.c rate.c recent.c shared_file.c \
-	standing.c subscriber_count.c traffic.c visitors.c)
+INSID_ALL := $(INSID_SRC) $(call src,shm/pages)
 $(eval $(call program,$(BUILD)/insid,$(INSID_ALL),$(OWN_INSID),$(SYS_INSID)))
 $(eval $(call program,$(BUILD)/insic,$(INSIC_SRC),$(OWN_INSIC),$(SYS_INSIC)))
 $(eval $(call program,$(LIBEXEC)/insi-raft,$(RAFT_SRC),$(OWN_RAFT),$(SYS_RAFT)))

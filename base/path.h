@@ -51,10 +51,10 @@ struct node_paths {
     char shm[PATH_BYTES];
     char disk_pages[PATH_BYTES]; /* while this folder exists, it has the next five files */
     char board[PATH_BYTES];
-    char metrics[PATH_BYTES]; /* shm/metrics.h */
-    char rate[PATH_BYTES];    /* shm/rate.h */
-    char seats[PATH_BYTES];   /* shm/subscriber_count.h */
-    char traffic[PATH_BYTES]; /* shm/traffic.h */
+    char metrics[PATH_BYTES]; /* shm/pages/metrics.h */
+    char rate[PATH_BYTES];    /* shm/pages/rate.h */
+    char seats[PATH_BYTES];   /* shm/pages/subscriber_count.h */
+    char traffic[PATH_BYTES]; /* shm/pages/traffic.h */
     char volatile_map[PATH_BYTES];
     char events_map[PATH_BYTES];
     char other_maps[PROC_WORKER_COUNT][PATH_BYTES]; /* path_of_map */

@@ -22,10 +22,10 @@
 #include "base/memory.h"
 #include "base/proc.h"
 #include "insid-supervisor/listen.h"
-#include "shm/board.h"
-#include "shm/metrics.h"
-#include "shm/rate.h"
-#include "shm/traffic.h"
+#include "shm/pages/board.h"
+#include "shm/pages/metrics.h"
+#include "shm/pages/rate.h"
+#include "shm/pages/traffic.h"
 
 #define NODE_DYING_MS 500      /* for a killed insid to disappear */
 #define NODE_LEFTOVER_MS 10000 /* for its workers to disappear */

@@ -12,10 +12,10 @@
 #include "base/log.h"
 #include "base/missing.h"
 #include "insid-supervisor/reload.h"
-#include "shm/board.h"
-#include "shm/load.h"
-#include "shm/metrics.h"
-#include "shm/standing.h"
+#include "shm/pages/board.h"
+#include "shm/pages/load.h"
+#include "shm/pages/metrics.h"
+#include "shm/pages/standing.h"
 
 #define SUPERVISE_REMIND_NS (24ull * 3600 * NS_PER_S)
 

@@ -12,8 +12,8 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "insid-supervisor/notify.h"
-#include "shm/board.h"
-#include "shm/metrics.h"
+#include "shm/pages/board.h"
+#include "shm/pages/metrics.h"
 
 #define SUPERVISE_BROKEN_STARTS 3 /* failed starts in a row before gateways report it */
 #define SUPERVISE_MESSAGES_MAX 16 /* control messages per worker and turn */

@@ -1,7 +1,7 @@
 /* events_gateway.h - the messages between the events worker and a gateway.
  *
  * Events. An event is a COMMAND_EVENT_PUBLISH that was applied. Its index is that of the entry, its
- * date comes from shm/event_dates.h, its topic is the command's key, and its data is the command's
+ * date comes from shm/records/event_dates.h, its topic is the command's key, and its data is the command's
  * value: one JSON text without line breaks, which the worker never parses. Nobody could subscribe
  * to a topic that ends in '*', so the gateway refuses to publish to one; the worker treats it like
  * any other.

@@ -114,7 +114,7 @@ struct msg_cluster_release { /* the release that a member runs, as reported to t
 #define MSG_FIGURE_LIST(X)                                                                         \
     X(data_bytes)           /* size of the node's data in its state workers */                     \
     X(snapshot_age_seconds) /* age of the newest one made or received */                           \
-    X(memory_bytes)         /* this and the next six: see shm/load.h */                            \
+    X(memory_bytes)         /* this and the next six: see shm/pages/load.h */                            \
     X(reads_per_second)                                                                            \
     X(read_p50_us)                                                                                 \
     X(read_p99_us)                                                                                 \

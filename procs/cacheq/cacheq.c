@@ -16,7 +16,7 @@
 #include "procs/cacheq/queues/queues.h"
 #include "procs/cacheq/queues/waiters.h"
 #include "procs/cacheq/small_scopes.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 static const char cacheq_meta_used[] = "used_bytes";
 

@@ -15,8 +15,8 @@
 #include "procs/cacheq/state.h"
 #include "procs/worker/run.h"
 #include "procs/worker/worker.h"
-#include "shm/board.h"
-#include "shm/metrics.h"
+#include "shm/pages/board.h"
+#include "shm/pages/metrics.h"
 
 #define CACHEQ_LATE_MS 1000 /* expiry waits this long, to remove many entries at once */
 #define CACHEQ_SWEEP_PAUSE_MS 5

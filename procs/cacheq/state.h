@@ -1,4 +1,4 @@
-/* state.h - the state of the cacheq worker: cache entries and queues (layout: shm/volatile.h).
+/* state.h - the state of the cacheq worker: cache entries and queues (layout: shm/records/volatile.h).
  *
  * Commands come from the log, decoded and checked against base/limits.h. The result of a command
  * depends only on the command and the map: the time is the entry's stamp, and the command contains
@@ -27,10 +27,10 @@
 #include "procs/worker/apply/deleted_scopes.h"
 #include "procs/worker/apply/usage.h"
 #include "procs/worker/apply/waiting.h"
-#include "shm/eras.h"
-#include "shm/queue_batches.h"
-#include "shm/queue_items.h"
-#include "shm/volatile.h"
+#include "shm/records/eras.h"
+#include "shm/records/queue_batches.h"
+#include "shm/records/queue_items.h"
+#include "shm/records/volatile.h"
 
 #define CACHE_ENTRY_BYTES 128       /* size of an entry in addition to its key and value */
 #define QUEUE_BYTES 128             /* size of a queue in addition to its key */
@@ -119,7 +119,7 @@ struct cacheq {
      * it. It is "limit_bytes" in "meta". */
     uint64_t limit_bytes;
     uint64_t earliest_ms;  /* no deadline is earlier; UINT64_MAX: there is none */
-    uint64_t latest_due;   /* no entry has a later due (shm/volatile.h) */
+    uint64_t latest_due;   /* no entry has a later due (shm/records/volatile.h) */
     uint64_t leased_count; /* items of all queues; "leased" in "meta" */
     uint64_t newest_queue; /* the highest id of a queue with items */
     uint64_t last_queue;   /* the highest id, if an entry created several queues */

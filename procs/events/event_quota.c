@@ -7,8 +7,8 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "shm/metrics.h"
-#include "shm/quota.h"
+#include "shm/pages/metrics.h"
+#include "shm/records/quota.h"
 
 #define ACCOUNT_SPARE_INDEXES 8
 

@@ -1,4 +1,4 @@
-/* event_quota.h - each scope's use of the ring, and its limit event_bytes (shm/quota.h).
+/* event_quota.h - each scope's use of the ring, and its limit event_bytes (shm/records/quota.h).
  *
  * The ring has the events of all scopes in one order. So an account lists the indexes of its
  * scope's events in memory, to find the oldest one without a search. The accounts follow the ring
@@ -14,7 +14,7 @@
 #include <sys/queue.h>
 
 #include "base/table.h"
-#include "shm/ring.h"
+#include "shm/records/ring.h"
 
 /* Events that a transaction reads or drops, beyond those that it adds. */
 #define EVENT_QUOTA_STEP_EVENTS 8192

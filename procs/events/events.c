@@ -5,7 +5,7 @@
 
 #include "base/error.h"
 #include "procs/worker/apply/usage.h"
-#include "shm/queue_groups.h"
+#include "shm/records/queue_groups.h"
 
 void events_init(struct events *events)
 {

@@ -1,4 +1,4 @@
-/* events.h - the state of the events worker: the ring of retained events (shm/ring.h), scopes of
+/* events.h - the state of the events worker: the ring of retained events (shm/records/ring.h), scopes of
  * deleted API keys, and a fanout for each gateway (fanout.h).
  *
  * The result of publishing depends only on the entry and the map. How much the ring retains is a

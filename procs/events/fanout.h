@@ -26,7 +26,7 @@
 #include "ipc/events_gateway.h"
 #include "procs/events/event_quota.h"
 #include "procs/events/fanout_subscribers.h"
-#include "shm/ring.h"
+#include "shm/records/ring.h"
 
 #define FANOUT_SWEEP_EVENTS 4096      /* events that a sweep reads per turn */
 #define FANOUT_SWEEP_BYTES (1u << 20) /* part of the link's window that only sweeps may use */

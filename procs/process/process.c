@@ -33,8 +33,8 @@
 #include "base/log.h"
 #include "base/packet.h"
 #include "base/token.h"
-#include "shm/board.h"
-#include "shm/metrics.h"
+#include "shm/pages/board.h"
+#include "shm/pages/metrics.h"
 
 #define PROCESS_ARENAS 2 /* malloc arenas: helper threads need none of their own */
 /* Freed blocks above the first size, and free memory above the second at the end of the heap, go

@@ -10,7 +10,7 @@
 
 #include "ipc/loop.h"
 #include "procs/process/process.h"
-#include "shm/board.h"
+#include "shm/pages/board.h"
 
 struct replica;
 

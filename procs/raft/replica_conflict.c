@@ -10,7 +10,7 @@
 #include "base/version.h"
 #include "procs/raft/rejoin/rejoin.h"
 #include "procs/raft/replica_state.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define CONFLICT_POLL_NS (10 * NS_PER_MS)
 #define CONFLICT_REPORT_NS (3 * NS_PER_S) /* the connection to the leader may not be up yet */

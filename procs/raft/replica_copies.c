@@ -6,7 +6,7 @@
 #include "base/log.h"
 #include "procs/raft/rejoin/rejoin.h"
 #include "procs/raft/replica_state.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define COPIES_LOG_NS (60 * NS_PER_S)
 

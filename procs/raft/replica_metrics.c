@@ -1,12 +1,12 @@
-/* replica_metrics.c - the replica's own metrics (shm/metrics.h) and figures for operators. */
+/* replica_metrics.c - the replica's own metrics (shm/pages/metrics.h) and figures for operators. */
 #include "base/backup/archive/archive_mark.h"
 #include "procs/raft/replica_state.h"
 
 #include <stdio.h>
 
 #include "base/clock.h"
-#include "shm/load.h"
-#include "shm/metrics.h"
+#include "shm/pages/load.h"
+#include "shm/pages/metrics.h"
 
 #define REPLICA_METRICS_NS NS_PER_S
 

@@ -7,7 +7,7 @@
 #include "base/log.h"
 #include "base/version.h"
 #include "procs/raft/replica_state.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define REPLICA_TICK_NS NS_PER_S
 

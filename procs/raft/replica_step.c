@@ -33,7 +33,7 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "ipc/entry.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 static const char *replica_role_name(enum raft_role role)
 {

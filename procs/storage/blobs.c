@@ -1,4 +1,4 @@
-/* blobs.c - the commands of blobs (layout: shm/blobs.h).
+/* blobs.c - the commands of blobs (layout: shm/records/blobs.h).
  *
  * BLOB_BEGIN opens an upload, which its index names. It refuses early what BLOB_PUT would refuse
  * now, and charges the announced length to the scope. BLOB_PIECE adds pieces in any order, and

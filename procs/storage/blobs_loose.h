@@ -1,4 +1,4 @@
-/* blobs_loose.h - contents of blobs (shm/blobs.h) that no key names, and their removal.
+/* blobs_loose.h - contents of blobs (shm/records/blobs.h) that no key names, and their removal.
  *
  *   blob_loose  scope(16) content(8)            -> due_ms(8) state(8) bytes(8) charged_bytes(8)
  *   blob_dues   due_ms(8) scope(16) content(8)  -> nothing
@@ -10,7 +10,7 @@
 #define INSI_PROCS_STORAGE_BLOBS_LOOSE_H
 
 #include "procs/storage/state.h"
-#include "shm/blobs.h"
+#include "shm/records/blobs.h"
 
 /* A replaced content is kept for downloads in progress. No scope is charged for it, so all of them
  * together share a bound (base/share.h). Both numbers are part of the log's format. */

@@ -1,4 +1,4 @@
-/* keyring.h - writes API keys together with their indexes (shm/apikeys.h), so that both always
+/* keyring.h - writes API keys together with their indexes (shm/records/apikeys.h), so that both always
  * agree. Only keyring_load and keyring_plan are for use below level 2.
  *
  * A view may borrow from the map when it is passed in. Its name and prefix are invalid afterwards.
@@ -8,7 +8,7 @@
 #define INSI_PROCS_STORAGE_KEYRING_H
 
 #include "procs/worker/apply/deleted_scopes.h"
-#include "shm/apikeys.h"
+#include "shm/records/apikeys.h"
 
 struct keyring {
     MDB_dbi apikeys, order, scope_apikeys, expiry, keyless;

@@ -3,7 +3,7 @@
 #define INSI_PROCS_STORAGE_LOCKS_RECORDS_H
 
 #include "procs/storage/state.h"
-#include "shm/locks.h"
+#include "shm/records/locks.h"
 
 #define LOCKS_WAKE_BYTES 8 /* key prefix in lock_wakes, before scope and key */
 

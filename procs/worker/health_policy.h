@@ -7,7 +7,7 @@
 #ifndef INSI_PROCS_WORKER_HEALTH_POLICY_H
 #define INSI_PROCS_WORKER_HEALTH_POLICY_H
 
-#include "shm/board.h"
+#include "shm/pages/board.h"
 
 enum health_event {
     HEALTH_UNCHECKED,         /* the map is used without a check, or has no checksum */

@@ -16,7 +16,7 @@
 #include "base/log.h"
 #include "procs/worker/store/map_reserve.h"
 #include "procs/worker/store/store.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define PLACE_RETURN_MS 60000
 #define PLACE_RETRY_NS NS_PER_S

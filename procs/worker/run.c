@@ -181,7 +181,7 @@ static void worker_on_stable_timer(void *arg)
 
 /* ---- start ---- */
 
-/* The board must not describe the old map when there is a new one (shm/board.h). */
+/* The board must not describe the old map when there is a new one (shm/pages/board.h). */
 static void worker_on_losing(void *arg)
 {
     struct worker *worker = arg;

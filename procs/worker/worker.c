@@ -14,7 +14,7 @@
 #include "procs/worker/store/map_reserve.h"
 #include "procs/worker/store/store.h"
 #include "procs/worker/worker_state.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define WORKER_SMALL_BYTES (1u << 20) /* command bytes whose pages the ballast has space for */
 #define WORKER_COMMAND_BYTES 128      /* maximum size of a command that a worker proposes */

@@ -224,7 +224,7 @@ static int compaction_place(struct worker *worker)
 }
 
 /* Readers have to open the new map. Until they know, they wait, because the applied index was taken
- * back (shm/board.h). */
+ * back (shm/pages/board.h). */
 static void compaction_switch_maps(struct worker *worker)
 {
     struct worker_compaction *compaction = &worker->compaction;

@@ -25,8 +25,8 @@
 #include "procs/worker/place_policy.h"
 #include "procs/worker/store/snapshot_copy.h"
 #include "procs/worker/store/snapshot_load.h"
-#include "shm/board.h"
 #include "shm/map/map_compaction.h"
+#include "shm/pages/board.h"
 
 struct sweeper;
 

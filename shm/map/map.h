@@ -60,7 +60,7 @@ bool map_was_truncated(const struct map *map);
 /* For the writer. False: an older release has written last (map_checksum.h). */
 bool map_has_checksum(const struct map *map);
 
-MDB_dbi map_database(const struct map *map, enum map_database database); /* shm/keys.h */
+MDB_dbi map_database(const struct map *map, enum map_database database); /* shm/records/keys.h */
 
 /* For readers. The map has one transaction at a time, and data is borrowed until map_read_end.
  * E_IO, E_CORRUPT. */

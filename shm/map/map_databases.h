@@ -1,5 +1,5 @@
 /* map_databases.h - the databases that maps have. map.c has their names in the files, and
- * shm/keys.h their layouts. */
+ * shm/records/keys.h their layouts. */
 #ifndef INSI_SHM_MAP_MAP_DATABASES_H
 #define INSI_SHM_MAP_MAP_DATABASES_H
 
@@ -61,7 +61,7 @@ enum map_database {
     MAP_REFUSALS,
     MAP_QUOTAS,
     MAP_OWNERS,
-    MAP_CHANGES, /* not part of the state: shm/changes.h */
+    MAP_CHANGES, /* not part of the state: shm/records/changes.h */
     MAP_BEFORE,  /* not part of the state: shm/map/map_copy.h */
     MAP_DATABASE_COUNT
 };

@@ -9,9 +9,9 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "shm/keys.h"
 #include "shm/map/map_ahead.h"
 #include "shm/map/map_private.h"
+#include "shm/records/keys.h"
 
 /* A fast disk reads a page in the time that it takes to follow this many cached keys. */
 #define PREFETCH_KEYS_PER_READ 16

@@ -4,11 +4,11 @@
 #include "base/bytes.h"
 #include "shm/map/map_pages.h"
 #include "shm/map/map_private.h"
-#include "shm/queue_batches.h"
-#include "shm/queue_items.h"
-#include "shm/queue_records.h"
-#include "shm/queue_runs.h"
-#include "shm/volatile.h"
+#include "shm/records/queue_batches.h"
+#include "shm/records/queue_items.h"
+#include "shm/records/queue_records.h"
+#include "shm/records/queue_runs.h"
+#include "shm/records/volatile.h"
 #include "tests/fuzz/fuzz.h"
 
 static int read_leased(struct slice record, struct leased_item *out)

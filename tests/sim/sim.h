@@ -102,7 +102,7 @@ struct sim_worker {
     uint64_t stalled_until;
 };
 
-struct sim_board { /* shm/board.h: it outlives every process but not the machine */
+struct sim_board { /* shm/pages/board.h: it outlives every process but not the machine */
     uint64_t epoch, term, lease_end_ns, announced;
     bool leads;
     bool has_time;

@@ -2,7 +2,7 @@
  * Each function costs a few searches, however many entries and scopes there are.
  *
  * `key` is that of the database "cache": scope and key. `cost` is the entry's entries_cost, and
- * shm/volatile.h defines `order`.
+ * shm/records/volatile.h defines `order`.
  */
 #ifndef INSI_PROCS_CACHEQ_EVICTABLE_H
 #define INSI_PROCS_CACHEQ_EVICTABLE_H

@@ -1,5 +1,5 @@
 /* batches.h - a batch counts jobs of any queues, its *parts*, and keeps the first ones that have
- * failed. shm/queue_batches.h has the records, and batch_commands.h ends a batch.
+ * failed. shm/records/queue_batches.h has the records, and batch_commands.h ends a batch.
  *
  * A part is *open* while it has a record in "parts". It is counted when that record is removed, and
  * so only once: a cancel and the sweep of a purged queue may both come across it.

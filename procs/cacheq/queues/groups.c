@@ -6,7 +6,7 @@
 
 #include "procs/cacheq/admission.h"
 #include "procs/cacheq/queues/queue_commands.h"
-#include "shm/queue_groups.h"
+#include "shm/records/queue_groups.h"
 
 /* ---- topics ---- */
 

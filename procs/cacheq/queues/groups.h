@@ -1,5 +1,5 @@
 /* groups.h - consumer groups: queues that get a job for each event of their topics. Their records
- * (shm/queue_groups.h) count for the limit of the cache and for queue_bytes. */
+ * (shm/records/queue_groups.h) count for the limit of the cache and for queue_bytes. */
 #ifndef INSI_PROCS_CACHEQ_GROUPS_H
 #define INSI_PROCS_CACHEQ_GROUPS_H
 

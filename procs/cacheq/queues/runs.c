@@ -7,7 +7,7 @@
 #include "base/utf8.h"
 #include "procs/cacheq/queues/ledgers.h"
 #include "shm/map/map_write.h"
-#include "shm/queue_runs.h"
+#include "shm/records/queue_runs.h"
 
 static uint64_t runs_cost(const struct run *run)
 {

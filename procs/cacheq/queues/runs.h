@@ -1,4 +1,4 @@
-/* runs.h - records the past runs of queues that have keep_runs (shm/queue_runs.h).
+/* runs.h - records the past runs of queues that have keep_runs (shm/records/queue_runs.h).
  *
  * Runs change the result of no command. So they share nothing with jobs: they are no part of
  * used_bytes, of a quota or of a transaction's limit, take no id of a queue, and have their own

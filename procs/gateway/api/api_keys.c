@@ -18,7 +18,7 @@
 #include "procs/gateway/request/audit.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
-#include "shm/apikeys.h"
+#include "shm/records/apikeys.h"
 
 #define APIKEY_SORT_FIRST 16
 #define APIKEY_SORT_ROWS 64   /* rows that one call of apikey_sort_continue puts in their place */

@@ -3,7 +3,7 @@
 #define INSI_GATEWAY_API_API_KEYS_H
 
 #include "procs/gateway/request/request.h"
-#include "shm/apikeys.h"
+#include "shm/records/apikeys.h"
 
 /* Takes the id of an API key or of a scope, into the request's memory. If value is NULL, the target
  * stays as it is. False: it has built a refusal. */

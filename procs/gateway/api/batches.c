@@ -19,7 +19,7 @@
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
-#include "shm/queue_batches.h"
+#include "shm/records/queue_batches.h"
 
 /* ---- refusals ---- */
 

@@ -10,7 +10,7 @@
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/phases.h"
-#include "shm/volatile.h"
+#include "shm/records/volatile.h"
 
 #define BATCHGET_BYTES (16u << 20) /* total size of all values; above that: 413 */
 

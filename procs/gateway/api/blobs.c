@@ -2,6 +2,7 @@
  * Functions that return false have built a refusal. */
 #include <stdio.h>
 
+#include "shm/records/blobs.h"
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/utf8.h"
@@ -23,7 +24,6 @@
 #include "procs/gateway/request/ignored.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
-#include "shm/blobs.h"
 #include "shm/map/map_ahead.h"
 
 static bool blobs_take_key(struct request *request, struct slice *key)

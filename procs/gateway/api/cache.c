@@ -7,7 +7,7 @@
 #include "procs/gateway/api/polls.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
-#include "shm/volatile.h"
+#include "shm/records/volatile.h"
 
 static void cache_answer(struct request *request, const struct cache_view *entry, uint64_t now_ms)
 {

@@ -12,7 +12,7 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/params.h"
-#include "shm/standing.h"
+#include "shm/pages/standing.h"
 
 /* ---- the cluster ---- */
 

@@ -10,7 +10,7 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/admission.h"
 #include "procs/gateway/request/params.h"
-#include "shm/queue_groups.h"
+#include "shm/records/queue_groups.h"
 
 #define CONSUMER_GROUPS_JOB_BYTES 2048 /* a push takes about as long as a copy of this size */
 

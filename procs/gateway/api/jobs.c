@@ -14,8 +14,8 @@
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
-#include "shm/queue_batches.h"
-#include "shm/queue_keyed.h"
+#include "shm/records/queue_batches.h"
+#include "shm/records/queue_keyed.h"
 
 #define JOBS_NEXT_PARTS 3 /* "next" is the state, and the two numbers of a queue_place */
 #define JOBS_NEXT_KEYED (QUEUE_BLOCKED + 1) /* with an order key, the state is this plus a stage */

@@ -1,4 +1,4 @@
-/* limits.c - sets the limits of a scope, and shows them with its use (shm/quota.h). */
+/* limits.c - sets the limits of a scope, and shows them with its use (shm/records/quota.h). */
 #include "procs/gateway/api/limits.h"
 
 #include "base/bytes.h"
@@ -11,8 +11,8 @@
 #include "procs/gateway/request/audit.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
-#include "shm/apikeys.h"
-#include "shm/quota.h"
+#include "shm/records/apikeys.h"
+#include "shm/records/quota.h"
 
 struct limits_call {
     struct slice target; /* the id of a scope, or of one of its keys */

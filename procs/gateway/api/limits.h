@@ -3,7 +3,7 @@
 #define INSI_GATEWAY_LIMITS_H
 
 #include "procs/gateway/request/request.h"
-#include "shm/quota.h"
+#include "shm/records/quota.h"
 
 struct limits_account { /* zeroed before first use, except for the scope */
     struct scope scope;

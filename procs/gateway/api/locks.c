@@ -1,6 +1,6 @@
 /* locks.c - locks and semaphores: each holder has a fence, and a time to live that it renews. */
 
-#include "shm/locks.h"
+#include "shm/records/locks.h"
 #include "base/bytes.h"
 #include "base/error.h"
 #include "procs/gateway/api/handlers.h"
@@ -8,7 +8,7 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/take.h"
-#include "shm/waiters.h"
+#include "shm/records/waiters.h"
 
 #define LOCKS_WAITERS_SHOWN 100
 

@@ -1,4 +1,4 @@
-/* metrics.c - GET /metrics: what all processes of the node have counted (shm/metrics.h), what the
+/* metrics.c - GET /metrics: what all processes of the node have counted (shm/pages/metrics.h), what the
  * board shows, and sizes that take a bounded time. It asks no other process, so it works
  * without a leader, and never waits. */
 #include <inttypes.h>
@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "shm/pages/metrics.h"
 #include "base/backup/archive/archive_mark.h"
 #include "base/check.h"
 #include "base/clock.h"
@@ -16,7 +17,6 @@
 #include "procs/gateway/api/metrics_tenants.h"
 #include "procs/gateway/api/metrics_text.h"
 #include "procs/gateway/request/write.h"
-#include "shm/metrics.h"
 
 #define METRICS_TEXT_TYPE "text/plain; version=0.0.4; charset=utf-8"
 #define METRICS_WORDS (METRICS_BUCKETS + 1) /* words per histogram */

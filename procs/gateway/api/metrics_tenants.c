@@ -9,9 +9,9 @@
 #include "base/slice_set.h"
 #include "procs/gateway/api/metrics_text.h"
 #include "procs/gateway/api/queues.h"
-#include "shm/apikeys.h"
-#include "shm/metrics.h"
-#include "shm/queue_batches.h"
+#include "shm/pages/metrics.h"
+#include "shm/records/apikeys.h"
+#include "shm/records/queue_batches.h"
 
 #define METRICS_RECORDS_READ 20000 /* the records that one walk reads */
 #define METRICS_NAMES (2 * METRICS_SCOPES)

@@ -4,7 +4,7 @@
 #define INSI_GATEWAY_API_QUEUES_H
 
 #include "procs/gateway/request/request.h"
-#include "shm/queue_items.h"
+#include "shm/records/queue_items.h"
 
 /* Reads the queue that the query names. With *found false, there is a refusal or an error. */
 int queues_find(struct request *request, struct map *map, MDB_txn *txn, struct queue_view *queue,

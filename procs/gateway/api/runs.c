@@ -10,7 +10,7 @@
 #include "procs/gateway/json/job.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
-#include "shm/queue_runs.h"
+#include "shm/records/queue_runs.h"
 
 #define RUNS_NEXT_TEXT_BYTES 24
 

@@ -14,7 +14,7 @@
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/streams/sse.h"
 #include "procs/gateway/streams/websocket.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define SUBSCRIBING_PING_MIN_MS 1000
 #define SUBSCRIBING_SECONDS_BYTES 24

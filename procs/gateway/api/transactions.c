@@ -31,7 +31,7 @@
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/phases.h"
 #include "procs/gateway/request/unknown_fields.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define TRANSACTIONS_NO_CALL UINT_MAX
 #define TRANSACTIONS_ITEMS 5000

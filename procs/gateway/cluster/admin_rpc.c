@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 struct admin_progress { /* progress of this node's snapshots */
     uint64_t bytes, failures;

@@ -14,7 +14,7 @@
 #include "procs/gateway/http/http2.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/reply.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define BODY_MEMORY_MS 10 /* minimum interval between two checks */
 /* The longest pause of the duty cycle. A check also takes long when the process is preempted. */

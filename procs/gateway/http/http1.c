@@ -15,7 +15,7 @@
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/reply.h"
 #include "procs/gateway/http/tcp.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 /* ---- heads ---- */
 

@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "shm/rate.h"
+#include "shm/pages/rate.h"
 
 #define HTTP2_READ_BYTES (16u << 10)     /* input read between two rounds of output */
 #define HTTP2_BACKLOG_BYTES (256u << 10) /* pending output; above that, nothing is read */

@@ -11,7 +11,7 @@
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/h2o_private.h"
 #include "procs/gateway/http/tcp.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define HTTP2_FIELD_EXTRA_BYTES 4 /* ": " and CR LF, as over HTTP/1 */
 

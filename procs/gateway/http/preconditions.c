@@ -6,7 +6,7 @@
 
 #include "base/bytes.h"
 #include "procs/gateway/http/http_request.h"
-#include "shm/blobs.h"
+#include "shm/records/blobs.h"
 
 #define PRECONDITIONS_HUGE (UINT64_MAX / 16) /* above any size and any index */
 

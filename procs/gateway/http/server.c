@@ -16,7 +16,7 @@
 #include "procs/gateway/http/http1.h"
 #include "procs/gateway/http/http2.h"
 #include "procs/gateway/http/http_request.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define HTTP_BODY_SLACK_BYTES (1u << 20)
 #define HTTP_ACCEPTS_PER_EVENT 64

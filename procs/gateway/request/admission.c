@@ -3,7 +3,7 @@
 
 #include "base/clock.h"
 #include "procs/gateway/request/answer.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 /* ---- the token ---- */
 

@@ -15,8 +15,8 @@
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/unread.h"
 #include "procs/gateway/streams/websocket.h"
-#include "shm/metrics.h"
-#include "shm/standing.h"
+#include "shm/pages/metrics.h"
+#include "shm/pages/standing.h"
 
 #define ANSWER_RETRY_MS 5000ull /* for browsers whose subscription was refused */
 

@@ -7,7 +7,7 @@
 #define INSI_GATEWAY_ANSWER_H
 
 #include "procs/gateway/request/request.h"
-#include "shm/metrics_bounds.h"
+#include "shm/pages/metrics_bounds.h"
 
 /* Returns the empty buffer in which all requests build their answers. Then call response_ok. */
 struct buf *response_begin(struct request *request);
@@ -66,7 +66,7 @@ void response_add_ignored(struct request *request);
 void response_send(struct request *request);
 size_t response_bytes(const struct request *request); /* size of that answer's body */
 
-/* Counts the request (shm/metrics.h), and logs its audit line. To be called just before its
+/* Counts the request (shm/pages/metrics.h), and logs its audit line. To be called just before its
  * response begins, by handlers that send it themselves. */
 void request_count(const struct request *request, unsigned status, uint64_t sent_bytes);
 

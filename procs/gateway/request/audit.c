@@ -10,7 +10,7 @@
 #include "base/log.h"
 #include "base/table.h"
 #include "procs/gateway/http/tcp.h"
-#include "shm/apikeys.h"
+#include "shm/records/apikeys.h"
 
 #define AUDIT_CALLS_MIN 4
 #define AUDIT_SCOPE_BYTES (2 * SCOPE_BYTES + 1)

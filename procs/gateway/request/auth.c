@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "shm/apikeys.h"
+#include "shm/records/apikeys.h"
 
 static const char auth_scheme[] = "Bearer";
 

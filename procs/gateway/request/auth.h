@@ -16,9 +16,9 @@
 
 #include "base/config/config.h"
 #include "base/signed_token.h"
-#include "shm/board.h"
 #include "shm/map/map.h"
-#include "shm/quota.h"
+#include "shm/pages/board.h"
+#include "shm/records/quota.h"
 
 struct auth {
     uint8_t root_hash[SHA256_BYTES], root_hex_hash[SHA256_BYTES];

@@ -5,10 +5,10 @@
 
 #include "ipc/popped.h"
 #include "procs/gateway/request/answer.h"
-#include "shm/eras.h"
-#include "shm/metrics.h"
-#include "shm/queue_items.h"
-#include "shm/volatile.h"
+#include "shm/pages/metrics.h"
+#include "shm/records/eras.h"
+#include "shm/records/queue_items.h"
+#include "shm/records/volatile.h"
 
 #define COPYING_FROM_BYTES (64u << 10)
 #define COPYING_BYTES (512ull << 20) /* per node, divided equally among its gateways */

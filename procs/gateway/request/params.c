@@ -15,7 +15,7 @@
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/ignored.h"
 #include "procs/gateway/request/unknown_fields.h"
-#include "shm/volatile.h"
+#include "shm/records/volatile.h"
 
 #define PARAMS_PIECE_BYTES (64u << 10) /* body bytes parsed between two clock reads */
 #define PARAMS_MS_PER_S 1000.0

@@ -7,7 +7,7 @@
 
 #include "procs/gateway/json/parse.h"
 #include "procs/gateway/request/request.h"
-#include "shm/changes.h"
+#include "shm/records/changes.h"
 
 /* The body as a JSON object. too_many: the answer to a body of more than JSON_VALUES_MAX values.
  * unknown_fields.h decides about fields that the call does not take. A large body takes several

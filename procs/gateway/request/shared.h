@@ -16,7 +16,7 @@
 #include "procs/gateway/request/auth.h"
 #include "procs/gateway/streams/subscribers.h"
 #include "procs/process/process.h"
-#include "shm/rate.h"
+#include "shm/pages/rate.h"
 
 struct request_shared {
     const struct process *process;

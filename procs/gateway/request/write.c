@@ -4,10 +4,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "procs/gateway/json/write.h"
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/apikeys.h"
 #include "procs/gateway/request/audit.h"
@@ -17,7 +17,7 @@
 #include "procs/gateway/request/ignored.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/phases.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define WRITE_RESULTS_DISK_BYTES (64u << 20)
 #define WRITE_RESULTS_TMPFS_PART 16          /* 1/N of the cache limit, but at least ... */

@@ -11,7 +11,7 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/share.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define SUBSCRIBERS_FIRST_CAPACITY 16
 #define SUBSCRIBER_SLOW_LOG_S 60

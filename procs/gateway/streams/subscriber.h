@@ -34,8 +34,8 @@
 #include "procs/gateway/loop/budget.h"
 #include "procs/gateway/streams/apikey_refs.h"
 #include "procs/gateway/streams/frames.h"
-#include "shm/subscriber_count.h"
-#include "shm/traffic.h"
+#include "shm/pages/subscriber_count.h"
+#include "shm/pages/traffic.h"
 
 #define SUBSCRIBER_STALL_MS 1000
 #define SUBSCRIBER_STALL_CHECK_MS 250

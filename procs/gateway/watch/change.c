@@ -4,7 +4,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "procs/gateway/json/write.h"
-#include "shm/volatile.h"
+#include "shm/records/volatile.h"
 
 #define CHANGE_INDEX_BYTES 8 /* before each value and atomic */
 

@@ -3,7 +3,7 @@
 #ifndef INSI_GATEWAY_WATCH_CHANGE_H
 #define INSI_GATEWAY_WATCH_CHANGE_H
 
-#include "shm/changes.h"
+#include "shm/records/changes.h"
 
 /* ---- the present state of a key, in the form of a change ---- */
 

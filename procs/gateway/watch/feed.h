@@ -1,4 +1,4 @@
-/* feed.h - brings the changes of a worker's map (shm/changes.h) to the watchers of this gateway
+/* feed.h - brings the changes of a worker's map (shm/records/changes.h) to the watchers of this gateway
  * process, and wakes long polls.
  *
  * A watcher is a subscriber (subscribers.h) whose frames come from a feed instead of the events

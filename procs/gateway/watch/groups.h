@@ -10,7 +10,7 @@
 
 #include "base/prefix_index.h"
 #include "ipc/events_gateway.h"
-#include "shm/changes.h"
+#include "shm/records/changes.h"
 
 /* A watcher's filter. The subscriber's topic contains it (feed_pattern_encode). */
 struct feed_pattern {

@@ -9,7 +9,7 @@
 #include "base/slice_set.h"
 #include "procs/gateway/watch/change.h"
 #include "shm/map/map_error.h"
-#include "shm/volatile.h"
+#include "shm/records/volatile.h"
 
 #define READING_FIRST 64
 #define MERGE_NS 5000000ull /* reading may take this much longer than a step */

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "shm/volatile.h"
+#include "shm/records/volatile.h"
 
 #define EXPIRY_LAST_INDEX UINT16_MAX /* a due has 16 bits of an index */
 

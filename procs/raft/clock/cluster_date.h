@@ -9,7 +9,7 @@
 #include "procs/raft/clock/wall_clocks.h"
 #include "procs/raft/members/group.h"
 #include "procs/raft/peers/peer_cluster.h"
-#include "shm/board.h"
+#include "shm/pages/board.h"
 
 #define CLUSTER_DATE_WRONG_MS 60000 /* a difference of this much is logged */
 #define CLUSTER_DATE_CHECKS 3       /* checks before that: the date may have to settle first */

@@ -14,7 +14,7 @@
 #include "procs/raft/members/group.h"
 #include "procs/raft/peers/peer_cluster.h"
 #include "procs/raft/peers/peers.h"
-#include "shm/board.h"
+#include "shm/pages/board.h"
 
 #define CLUSTER_TIME_ASK_MIN_MS 10 /* while the time is unknown, requests pause from this to */
 #define CLUSTER_TIME_ASK_MAX_MS 100

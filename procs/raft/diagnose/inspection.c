@@ -25,7 +25,7 @@
 #include "procs/raft/wal/wal_meta.h"
 #include "procs/raft/wal/wal_salvage.h"
 #include "procs/raft/wal/wal_segment.h"
-#include "shm/board.h"
+#include "shm/pages/board.h"
 
 static void inspection_drop_line(enum log_level level, const char *line, void *arg)
 {

@@ -7,7 +7,7 @@
 
 #include "base/error.h"
 #include "base/log.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define HISTORY_UPDATE_NS NS_PER_S
 /* After a drop for a cause that may last, such as a program that fills the disk. */

@@ -23,7 +23,7 @@
 #include "ipc/loop.h"
 #include "procs/raft/members/group.h"
 #include "procs/raft/peers/peers.h"
-#include "shm/board.h"
+#include "shm/pages/board.h"
 
 struct level_options {
     const struct group *group;

@@ -9,7 +9,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 struct peer_tls {
     SSL_CTX *listens, *dials;

@@ -12,10 +12,10 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/spool.h"
-#include "shm/apikeys.h"
-#include "shm/eras.h"
-#include "shm/keys.h"
-#include "shm/ring.h"
+#include "shm/records/apikeys.h"
+#include "shm/records/eras.h"
+#include "shm/records/keys.h"
+#include "shm/records/ring.h"
 
 #define PARTS_READ_BYTES (1u << 20)
 #define PARTS_SHIFT_EVENTS 64u /* events per transaction, up to a megabyte each */

@@ -6,7 +6,7 @@
  *
  *   - Retained events get higher indexes, too. So subscribers with a position from before get a
  *     gap, and then all retained events.
- *   - The map of queues notes a new era (shm/eras.h), so that ids of leases do not repeat.
+ *   - The map of queues notes a new era (shm/records/eras.h), so that ids of leases do not repeat.
  *
  * Everything blocks. Errors are logged, except faults of a backup.
  */

@@ -14,7 +14,7 @@
 #include "procs/raft/recovery/survivors.h"
 #include "procs/raft/start/damage.h"
 #include "procs/raft/wal/wal_meta.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define REJOIN_READ_NS (5 * NS_PER_S) /* between two attempts to read an unreadable log */
 #define REJOIN_LOG_NS (60 * NS_PER_S)

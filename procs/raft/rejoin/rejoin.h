@@ -10,7 +10,7 @@
 #include "procs/process/process.h"
 #include "procs/raft/rejoin/rejoin_policy.h"
 #include "procs/raft/start/marks.h"
-#include "shm/board.h"
+#include "shm/pages/board.h"
 
 /* Records what a running node has found, with MARK_LOST or MARK_HALTED, and ends the process.
  * The next one acts on it. */

@@ -8,7 +8,7 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/log.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define SCRUB_HOUR_S 3600ull
 #define SCRUB_PERIOD_S (24 * SCRUB_HOUR_S)

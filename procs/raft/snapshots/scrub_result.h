@@ -2,7 +2,7 @@
 #ifndef INSI_RAFT_SCRUB_RESULT_H
 #define INSI_RAFT_SCRUB_RESULT_H
 
-#include "shm/board.h"
+#include "shm/pages/board.h"
 
 struct scrub_result {  /* zeroed when a scrub begins */
     bool has_read_all; /* every file of the snapshots and the log */

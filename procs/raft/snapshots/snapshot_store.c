@@ -17,7 +17,7 @@
 #include "base/read_error.h"
 #include "base/spool.h"
 #include "procs/raft/wal/wal_meta.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define STORE_DAMAGED ".damaged"
 #define STORE_WRONG ".wrong" /* the manifest of a wrong state, which must never pass a check */

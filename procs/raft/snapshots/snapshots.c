@@ -9,7 +9,7 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "procs/raft/space/disk_guard.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define SNAPSHOTS_RESERVE_BYTES (8ull << 20) /* stays free even if space is short */
 /* If space is short, the log may take 1/N of it between two snapshots. */

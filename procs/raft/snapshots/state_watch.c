@@ -3,7 +3,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define STATE_LOG_NS (60 * NS_PER_S) /* interval between two log lines about states that differ */
 

@@ -19,7 +19,7 @@
 #include "procs/raft/members/group.h"
 #include "procs/raft/peers/peer_cluster.h"
 #include "procs/raft/peers/peers.h"
-#include "shm/board.h"
+#include "shm/pages/board.h"
 
 struct cache_limits {
     const struct group *group;

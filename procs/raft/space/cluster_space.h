@@ -15,7 +15,7 @@
 #include "procs/raft/peers/peers.h"
 #include "procs/raft/space/disk_guard.h"
 #include "procs/raft/wal/wal.h"
-#include "shm/board.h"
+#include "shm/pages/board.h"
 
 /* The writes that a node has no space for. Nodes exchange these bits, so they must not change. */
 enum space_lack {

@@ -6,7 +6,7 @@
 #include "base/read_error.h"
 #include "procs/raft/wal/wal_meta.h"
 #include "procs/raft/wal/wal_salvage.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 /* The supervisor would otherwise take a long start for a hang. */
 static void opening_on_progress(void *arg)

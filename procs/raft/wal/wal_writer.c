@@ -18,7 +18,7 @@
 #include "base/log.h"
 #include "base/token.h"
 #include "procs/raft/wal/wal_meta.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 /* Zeros save each sync a write of metadata, but double the bytes that reach the disk. From about
  * this mean size of a batch on, they cost more than they save. */

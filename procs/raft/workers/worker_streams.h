@@ -18,7 +18,7 @@
 #include "ipc/link.h"
 #include "procs/raft/wal/wal.h"
 #include "procs/raft/workers/worker_cursor.h"
-#include "shm/board.h"
+#include "shm/pages/board.h"
 
 struct worker_streams_hooks {
     /* All workers have applied this index. It may decrease. */

@@ -12,8 +12,8 @@
 #include "ipc/transaction.h"
 #include "procs/worker/apply/once.h"
 #include "procs/worker/apply/slots.h"
-#include "shm/board.h"
-#include "shm/metrics.h"
+#include "shm/pages/board.h"
+#include "shm/pages/metrics.h"
 
 static const char applier_meta_hash[] = MAP_META_STATE_HASH;
 static const char applier_meta_lineage[] = MAP_META_LINEAGE;

@@ -37,7 +37,7 @@
 #include "procs/worker/apply/sessions.h"
 #include "procs/worker/apply/usage.h"
 #include "procs/worker/apply/worker_kind.h"
-#include "shm/changes.h"
+#include "shm/records/changes.h"
 
 #define APPLIER_LAG 4096               /* indexes */
 #define APPLIER_ENTRIES 4096           /* maximum entries per transaction */

@@ -9,8 +9,8 @@
 #include "base/log.h"
 #include "base/version.h"
 #include "procs/worker/apply/number.h"
-#include "shm/board.h"
 #include "shm/map/map_ahead.h"
+#include "shm/pages/board.h"
 
 #define APPLY_KEEP_BYTES (64u << 10) /* capacity that a buffer keeps for reuse */
 #define APPLY_DEFERRED_FIRST 16

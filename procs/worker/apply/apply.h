@@ -14,7 +14,7 @@
 #include "base/proc.h"
 #include "ipc/command.h"
 #include "procs/worker/apply/sessions.h"
-#include "shm/changes.h"
+#include "shm/records/changes.h"
 
 struct board;
 struct usage;
@@ -109,7 +109,7 @@ int apply_command(const struct apply_context *context, worker_apply_fn *apply, v
 
 /* ---- for commands ---- */
 
-/* Call after each write of a value, a counter or a cache entry, for watchers (shm/changes.h). Fills
+/* Call after each write of a value, a counter or a cache entry, for watchers (shm/records/changes.h). Fills
  * in the index. Borrows nothing. E_IO, E_CORRUPT. */
 int apply_report_change(const struct apply_context *context, struct change *change);
 
@@ -117,7 +117,7 @@ int apply_report_change(const struct apply_context *context, struct change *chan
  * be written again. It calls the next two functions. */
 void apply_move(const struct apply_context *context, struct buf *to, struct slice *data);
 /* Call before copying stored bytes. Raft does not expect that time from the size of the command,
- * and would take the worker for stalled (shm/board.h). */
+ * and would take the worker for stalled (shm/pages/board.h). */
 void apply_copies(const struct apply_context *context, uint64_t bytes);
 /* Counts work beyond the size of the command. It bounds LMDB's transactions and those of clients,
  * so the numbers are a part of the log's format. */

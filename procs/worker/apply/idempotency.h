@@ -4,7 +4,7 @@
  * When the records of forgotten keys are removed does not: that happens in steps of
  * IDEMPOTENCY_STEP_RECORDS, with commits.
  *
- * In the map (database "keyed"; numbers as in shm/keys.h):
+ * In the map (database "keyed"; numbers as in shm/records/keys.h):
  *
  *     first_index(8) -> the records of one transaction, or of a part of it, in msgpack without a
  *                       frame: base stamp_ms, then for each name, body_hash, stamp_ms - base,

@@ -3,8 +3,8 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "shm/keys.h"
 #include "shm/map/map_write.h"
+#include "shm/records/keys.h"
 
 #define OUTCOMES_BLOCK 64 /* indexes in one record */
 #define OUTCOMES_KEY_BYTES 9

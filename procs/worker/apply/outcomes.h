@@ -4,7 +4,7 @@
  * have the state of that index. So each worker stores the outcomes with its applied index, until
  * this node's log is cut past them. Only refusals take space, one bit each.
  *
- * In the map (numbers as in shm/keys.h; a sibling is a PROC_WORKER_SLOT):
+ * In the map (numbers as in shm/records/keys.h; a sibling is a PROC_WORKER_SLOT):
  *
  *     refusals   sibling(1) index / 64 (8) -> (8) with bit index % 64 set for each refused entry
  *     meta       "outcomes"                -> for each sibling, struct outcomes_with

@@ -16,7 +16,7 @@
  *      gateway has died. It is removed when another command begins, or by a PIECE_DROP of the
  *      leader's worker.
  *
- * In the map (database "pieces"; numbers as in shm/keys.h):
+ * In the map (database "pieces"; numbers as in shm/records/keys.h):
  *
  *     id(8)           -> total(8) received(8) last_stamp_ms(8)
  *     id(8) offset(8) -> the bytes of a piece

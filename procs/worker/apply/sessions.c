@@ -12,9 +12,9 @@
 #include "base/error.h"
 #include "base/table.h"
 #include "ipc/pack.h"
-#include "shm/keys.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
+#include "shm/records/keys.h"
 
 #define SESSION_FIRST_SLOTS 16
 

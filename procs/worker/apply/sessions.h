@@ -20,7 +20,7 @@
  *      once. A sequence that was not applied yet can get a deferred result too, and is then not
  *      applied any more.
  *
- * In the map (database "sessions"; numbers as in shm/keys.h):
+ * In the map (database "sessions"; numbers as in shm/records/keys.h):
  *
  *     session(8)                -> floor(8) last_used_index(8)
  *     session(8) first_index(8) -> the results of one transaction, in msgpack without a frame:

@@ -5,9 +5,9 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "shm/keys.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
+#include "shm/records/keys.h"
 
 #define SLOTS_HEAD_BYTES 37 /* size of a record, before its detail */
 #define SLOTS_DUE_BYTES (8 + IDEMPOTENCY_HASH_BYTES)

@@ -3,7 +3,7 @@
  * Slots and their counts are in the map alone, so a rollback, a restart or a snapshot needs nothing
  * from here. A slot is forgotten by its stamp, but it counts until SLOTS_EXPIRE has removed it.
  *
- * In the map (numbers as in shm/keys.h):
+ * In the map (numbers as in shm/records/keys.h):
  *
  *     slots      hash(16)           -> holder(4) number(8) body_hash(8) stamp_ms(8) index(8)
  *                                      error(1) detail

@@ -8,8 +8,8 @@
 #include "base/error.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
-#include "shm/queue_records.h"
-#include "shm/volatile.h"
+#include "shm/records/queue_records.h"
+#include "shm/records/volatile.h"
 
 #define USAGE_ID_BYTES 8
 #define USAGE_RECORD_BYTES 40 /* for LMDB's own bytes, and pages that are not full */

@@ -1,4 +1,4 @@
-/* usage.h - counts the bytes of each scope in a worker's map (shm/quota.h), and decides whether a
+/* usage.h - counts the bytes of each scope in a worker's map (shm/records/quota.h), and decides whether a
  * write fits the scope's limit.
  *
  * Counting. The map reports every change of a record in the databases of usage_sources (usage.c),
@@ -18,7 +18,7 @@
 #define INSI_PROCS_WORKER_APPLY_USAGE_H
 
 #include "procs/worker/apply/apply.h"
-#include "shm/quota.h"
+#include "shm/records/quota.h"
 
 #define USAGE_ACCOUNTS 64       /* in memory; each has a bit in `loaded` and `changed` */
 #define USAGE_STEP_RECORDS 4096 /* per step of the backfill */

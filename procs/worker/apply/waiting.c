@@ -9,7 +9,7 @@
 #include "base/error.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
-#include "shm/waiters.h"
+#include "shm/records/waiters.h"
 
 #define WAITING_HEAD_BYTES 8
 #define WAITING_SESSIONS_FIRST 16

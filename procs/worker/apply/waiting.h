@@ -10,14 +10,14 @@
  * command that began to wait or its last renewal, whichever is later. So the commands of a dead
  * gateway soon stop taking anything.
  *
- * shm/waiters.h has the records. A line is named by a number that is never used again. Functions
+ * shm/records/waiters.h has the records. A line is named by a number that is never used again. Functions
  * return 0, E_IO or E_CORRUPT unless stated otherwise.
  */
 #ifndef INSI_PROCS_WORKER_APPLY_WAITING_H
 #define INSI_PROCS_WORKER_APPLY_WAITING_H
 
 #include "procs/worker/apply/apply.h"
-#include "shm/keys.h"
+#include "shm/records/keys.h"
 
 #define WAITING_PARAMS_BYTES 320
 

@@ -13,7 +13,7 @@
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 /* One transaction reads this much, in a millisecond or less. The thread then pauses. */
 #define COPY_STEP_BYTES (256u << 10)

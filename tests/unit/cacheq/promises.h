@@ -4,7 +4,7 @@
 #ifndef INSI_TESTS_UNIT_CACHEQ_PROMISES_H
 #define INSI_TESTS_UNIT_CACHEQ_PROMISES_H
 
-#include "shm/queue_batches.h"
+#include "shm/records/queue_batches.h"
 #include "steering.h"
 
 #define PROMISES_NAMES 3   /* of queues, and of batches. `scope` and `other_scope` use the same */

@@ -4,7 +4,7 @@
 
 #include "base/bytes.h"
 #include "ipc/transaction.h"
-#include "shm/queue_runs.h"
+#include "shm/records/queue_runs.h"
 
 #define EXPECT(condition)                                                                          \
     do {                                                                                           \

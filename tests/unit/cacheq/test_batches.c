@@ -1,6 +1,6 @@
 /* The bounds of batches. test_promises.c checks their counts on random workloads. */
 #include "base/version.h"
-#include "shm/queue_batches.h"
+#include "shm/records/queue_batches.h"
 #include "steering.h"
 
 static struct command batch_command(enum command_operation operation)

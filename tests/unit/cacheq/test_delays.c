@@ -3,8 +3,8 @@
 
 #include "base/bytes.h"
 #include "leasing.h"
-#include "shm/keys.h"
 #include "shm/map/map_write.h"
+#include "shm/records/keys.h"
 
 TestSuite(delays, .init = leasing_init, .fini = caching_fini, .timeout = 60);
 

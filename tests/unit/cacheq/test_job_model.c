@@ -8,7 +8,7 @@
 #include "base/rng.h"
 #include "base/version.h"
 #include "ipc/transaction.h"
-#include "shm/queue_groups.h"
+#include "shm/records/queue_groups.h"
 #include "steering.h"
 #include "tests/unit/lib/rounds.h"
 #include "tests/unit/worker/rewriting.h"

@@ -5,7 +5,7 @@
 #include "base/rng.h"
 #include "base/version.h"
 #include "procs/cacheq/queues/runs.h"
-#include "shm/queue_runs.h"
+#include "shm/records/queue_runs.h"
 #include "steering.h"
 #include "tests/unit/lib/rounds.h"
 

@@ -5,7 +5,7 @@
 
 #include "base/rng.h"
 #include "base/version.h"
-#include "shm/queue_keyed.h"
+#include "shm/records/queue_keyed.h"
 #include "steering.h"
 #include "tests/unit/lib/rounds.h"
 

@@ -1,7 +1,7 @@
 /* The edges and the costs of suspects and expiry at level 7, and the lists of an order key.
  * test_suspect_model.c has their rules. */
 #include "base/version.h"
-#include "shm/queue_keyed.h"
+#include "shm/records/queue_keyed.h"
 #include "steering.h"
 
 static void suspects_init(void)

@@ -17,8 +17,8 @@
 #include "base/clock.h"
 #include "base/token.h"
 #include "ipc/link.h"
-#include "shm/board.h"
 #include "shm/map/map.h"
+#include "shm/pages/board.h"
 
 #define FAKE_SECRET "a secret of at least sixteen bytes"
 #define FAKE_HELD_MAX 64

@@ -6,8 +6,8 @@
 
 #include "base/error.h"
 #include "ipc/command.h"
-#include "shm/apikeys.h"
-#include "shm/keys.h"
+#include "shm/records/apikeys.h"
+#include "shm/records/keys.h"
 
 static void fake_put(struct fake *fake, MDB_txn *txn, const struct scope *scope, struct slice key,
                      struct slice value)

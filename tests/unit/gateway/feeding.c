@@ -12,7 +12,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/path.h"
-#include "shm/volatile.h"
+#include "shm/records/volatile.h"
 #include "tests/unit/lib/scratch.h"
 
 #define VALUE_BYTES 30000

@@ -4,7 +4,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "procs/gateway/cluster/admin_rpc.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 #include "tests/unit/gateway/fake_time.h"
 
 #define TIMEOUT_NS NS_PER_S

@@ -9,7 +9,7 @@
 
 #include "base/clock.h"
 #include "base/error.h"
-#include "shm/rate.h"
+#include "shm/pages/rate.h"
 
 static char path[64];
 static struct rate *rate;

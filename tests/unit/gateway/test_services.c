@@ -7,8 +7,8 @@
 #include "ipc/command.h"
 #include "ipc/entry.h"
 #include "procs/gateway/api/page.h"
-#include "shm/apikeys.h"
-#include "shm/volatile.h"
+#include "shm/records/apikeys.h"
+#include "shm/records/volatile.h"
 #include "tests/unit/gateway/fake_node.h"
 #include "tests/unit/lib/timing.h"
 

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "base/error.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 #include "tests/unit/gateway/subscribing.h"
 
 #define LINK_CREDIT_EVENTS (EVENT_LINK_CREDIT_BYTES / (COST + EVENT_RECIPIENT_BYTES) + 1)

@@ -12,7 +12,7 @@
 #include "base/path.h"
 #include "ipc/gateway_raft.h"
 #include "ipc/raft_worker.h"
-#include "shm/board.h"
+#include "shm/pages/board.h"
 #include "tests/unit/lib/pace.h"
 
 #define RIG_SESSION 4711

@@ -12,7 +12,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/path.h"
-#include "shm/board.h"
+#include "shm/pages/board.h"
 #include "tests/unit/lib/timing.h"
 
 /* where the words are: board.c's layout, part of what BOARD_VERSION stands for */

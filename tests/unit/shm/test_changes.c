@@ -6,8 +6,8 @@
 #include "base/error.h"
 #include "base/path.h"
 #include "base/rng.h"
-#include "shm/changes.h"
 #include "shm/map/map_write.h"
+#include "shm/records/changes.h"
 
 #define PLENTY (64u << 20)
 

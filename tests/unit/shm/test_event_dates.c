@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/rng.h"
-#include "shm/event_dates.h"
+#include "shm/records/event_dates.h"
 
 #define T 1800000000000ull
 #define HOUR (3600ull * 1000)

@@ -4,8 +4,8 @@
 
 #include "base/path.h"
 #include "base/rng.h"
-#include "shm/keys.h"
 #include "shm/map/map.h"
+#include "shm/records/keys.h"
 
 #define SEEDS 60
 #define KEYS_MAX 80

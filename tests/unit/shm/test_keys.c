@@ -7,9 +7,9 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/path.h"
-#include "shm/apikeys.h"
-#include "shm/keys.h"
 #include "shm/map/map.h"
+#include "shm/records/apikeys.h"
+#include "shm/records/keys.h"
 
 static char folder[64];
 static struct map *map;

@@ -8,7 +8,7 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/memory.h"
-#include "shm/load.h"
+#include "shm/pages/load.h"
 
 static struct node_paths paths;
 

@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "base/error.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 #define SUM(name, words, out)                                                                      \
     metrics_sum(metrics_page(), offsetof(struct metrics, name), words, out)

@@ -4,7 +4,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/rng.h"
-#include "shm/volatile.h"
+#include "shm/records/volatile.h"
 #include "tests/unit/lib/rounds.h"
 
 TestSuite(queue_record, .timeout = 60);

@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/clock.h"
-#include "shm/recent.h"
+#include "shm/pages/recent.h"
 
 #define US 1000ull
 

@@ -8,7 +8,7 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/path.h"
-#include "shm/ring.h"
+#include "shm/records/ring.h"
 
 static char folder[64];
 static struct map *map;

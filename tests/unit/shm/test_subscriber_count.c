@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "base/error.h"
-#include "shm/subscriber_count.h"
+#include "shm/pages/subscriber_count.h"
 
 static char folder[] = "/tmp/insi-seats-XXXXXX";
 static char path[64];

@@ -3,7 +3,7 @@
 #include <stdatomic.h>
 
 #include "base/rng.h"
-#include "shm/visitors.h"
+#include "shm/pages/visitors.h"
 #include "tests/unit/lib/rounds.h"
 
 #define CELLS (VISITORS_BUCKETS * VISITORS_BUCKET_CELLS)

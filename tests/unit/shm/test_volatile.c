@@ -8,8 +8,8 @@
 #include "base/log.h"
 #include "base/path.h"
 #include "shm/map/map.h"
-#include "shm/queue_items.h"
-#include "shm/volatile.h"
+#include "shm/records/queue_items.h"
+#include "shm/records/volatile.h"
 
 static char folder[64];
 static struct map *map;

@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
-#include "shm/keys.h"
+#include "shm/records/keys.h"
 #include "tests/unit/lib/launch.h"
 
 #define NODE "node0"

@@ -18,8 +18,8 @@
 #include "ipc/link.h"
 #include "ipc/raft_worker.h"
 #include "ipc/worker_gateway.h"
-#include "shm/board.h"
 #include "shm/map/map.h"
+#include "shm/pages/board.h"
 
 #define RIG_ENTRIES 60000
 #define RIG_SESSION 4711       /* the gateway's */

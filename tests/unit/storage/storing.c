@@ -6,7 +6,7 @@
 #include "base/log.h"
 #include "base/path.h"
 #include "base/version.h"
-#include "shm/keys.h"
+#include "shm/records/keys.h"
 #include "tests/unit/lib/scratch.h"
 #include "tests/unit/worker/rewriting.h"
 

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "rig.h"
-#include "shm/volatile.h"
+#include "shm/records/volatile.h"
 
 #define ENTRIES 50
 #define START_MS 1000000 /* the stamps of the rig begin here */

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 
 #include "base/bytes.h"
-#include "shm/locks.h"
-#include "shm/waiters.h"
+#include "shm/records/locks.h"
+#include "shm/records/waiters.h"
 #include "storing.h"
 
 #define SESSION 0xa000

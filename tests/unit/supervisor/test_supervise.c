@@ -10,7 +10,7 @@
 
 #include "base/path.h"
 #include "fakes.h"
-#include "shm/board.h"
+#include "shm/pages/board.h"
 #include "tests/unit/lib/timing.h"
 
 TestSuite(supervise, .init = fakes_init, .fini = fakes_fini, .timeout = 60);

@@ -1,6 +1,6 @@
 /* What verdicts cost, how long outcomes are kept, and the bounds of a part. */
 #include "ipc/transaction.h"
-#include "shm/board.h"
+#include "shm/pages/board.h"
 #include "trio.h"
 
 TestSuite(verdicts, .init = trio_init, .fini = trio_fini);

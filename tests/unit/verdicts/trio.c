@@ -9,7 +9,7 @@
 #include "ipc/transaction.h"
 #include "procs/cacheq/admission.h"
 #include "procs/cacheq/eviction.h"
-#include "shm/board.h"
+#include "shm/pages/board.h"
 #include "tests/unit/lib/scratch.h"
 
 struct trio trio;

@@ -1,6 +1,6 @@
 /* A command that does not keep to its row in ipc/command_list.h is found. */
 #include "applying.h"
-#include "shm/keys.h"
+#include "shm/records/keys.h"
 
 TestSuite(rows, .init = applying_init, .fini = applying_fini, .timeout = 60);
 

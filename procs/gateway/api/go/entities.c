@@ -9,7 +9,7 @@
 #include "procs/gateway/api/limits.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
-#include "shm/apikeys.h"
+#include "shm/records/apikeys.h"
 
 #define GO_STEP_KEYS 256               /* keys that a step of the list may pass */
 #define GO_STEP_ENTITIES 16            /* entities that a step may show */

@@ -6,7 +6,7 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/params.h"
-#include "shm/metrics.h"
+#include "shm/pages/metrics.h"
 
 void call_go_ops(struct request *request)
 {

@@ -1,0 +1,16 @@
+/* standing.c - describes the nodes that are missing, from the board. */
+#include "shm/pages/standing.h"
+
+bool standing_describe(char out[MISSING_TEXT_BYTES], const struct config *config, const char *node,
+                       const struct board *board, const struct board_lease *lease)
+{
+    char absent[MISSING_LIST_BYTES];
+    if (lease->standing == BOARD_STANDING_MINORITY && board_read_absent(board, absent))
+        missing_describe_members(out, node, absent, board_minority_since_ms(board),
+                                 board_has_refusals(board));
+    else if (lease->standing == BOARD_STANDING_WAITING && lease->missing != 0)
+        missing_describe(out, config, lease->missing);
+    else
+        return false;
+    return true;
+}
