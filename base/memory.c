@@ -8,6 +8,8 @@
 #include <string.h>
 #include <sys/auxv.h>
 
+#include "base/limits.h"
+
 #define MEMORY_NONE UINT64_MAX        /* no limit, or it cannot be read */
 #define MEMORY_UNLIMITED (1ull << 60) /* v1 writes "no limit" as nearly 2^63 */
 #define MEMORY_KIB 1024

@@ -6,6 +6,7 @@
 #include "base/error.h"
 #include "base/file.h"
 #include "base/hash.h"
+#include "base/node_paths.h"
 
 #define ROOT_SCOPE_FILE_TEXT_BYTES (2 * SCOPE_BYTES + 1)
 

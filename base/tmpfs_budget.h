@@ -21,6 +21,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/config/config.h"
 #include "base/memory.h"
 
 #define TMPFS_PROCESSES_BYTES (40u << 20) /* per idle node */

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "base/error.h"
-#include "base/path.h"
+#include "base/node_paths.h"
 #include "insid-supervisor/control.h"
 
 /* Returns a connection to the node's supervisor, or -1 with errno. */

@@ -14,6 +14,7 @@
 #include "base/config/config.h"
 #include "base/error.h"
 #include "base/file.h"
+#include "base/node_paths.h"
 #include "base/path.h"
 #include "base/token.h"
 

@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
-#include "base/path.h"
+#include "base/node_paths.h"
 #include "base/proc.h"
 
 struct node {

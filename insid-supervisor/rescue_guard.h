@@ -3,6 +3,7 @@
 #ifndef INSI_SUPERVISOR_RESCUE_GUARD_H
 #define INSI_SUPERVISOR_RESCUE_GUARD_H
 
+#include "base/config/config.h"
 #include "base/path.h"
 #include "insid-supervisor/options.h"
 

@@ -6,7 +6,7 @@
 #ifndef INSI_SUPERVISOR_RESTORE_H
 #define INSI_SUPERVISOR_RESTORE_H
 
-#include "base/path.h"
+#include "base/node_paths.h"
 #include "insid-supervisor/config_file.h"
 #include "insid-supervisor/options.h"
 

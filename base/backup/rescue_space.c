@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "base/backup/rescue.h"
+#include "base/limits.h"
 #include "base/log.h"
 #include "base/path.h"
 

@@ -14,6 +14,7 @@
 #include "base/config/config_table.h"
 #include "base/config/config_yaml.h"
 #include "base/error.h"
+#include "base/node_paths.h"
 #include "base/path.h"
 
 #define CONFIG_PATH_BYTES 256

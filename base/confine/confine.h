@@ -11,7 +11,7 @@
 
 #include <stdbool.h>
 
-#include "base/path.h"
+#include "base/node_paths.h"
 #include "base/proc.h"
 
 /* The versions of Landlock's ABI that add something we use. */

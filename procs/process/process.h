@@ -20,7 +20,7 @@
 
 #include "base/config/config.h"
 #include "base/confine/confine.h"
-#include "base/path.h"
+#include "base/node_paths.h"
 #include "base/proc.h"
 #include "ipc/loop.h"
 

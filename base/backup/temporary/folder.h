@@ -10,6 +10,7 @@
 
 #include <sys/types.h>
 
+#include "base/config/config.h"
 #include "base/path.h"
 
 #define TEMPORARY_FOLDER "+undo" /* no node can have this name */

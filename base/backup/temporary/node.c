@@ -17,6 +17,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/file.h"
+#include "base/proc.h"
 #include "base/spawn.h"
 #include "base/token.h"
 

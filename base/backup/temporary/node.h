@@ -10,6 +10,7 @@
 #include "base/backup/temporary/folder.h"
 #include "base/buf.h"
 #include "base/clock.h"
+#include "base/log.h"
 #include "base/token.h"
 
 #define TEMPORARY_WORD_BYTES 32

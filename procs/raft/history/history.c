@@ -7,6 +7,7 @@
 
 #include "base/error.h"
 #include "base/log.h"
+#include "base/node_paths.h"
 #include "shm/pages/metrics.h"
 
 #define HISTORY_UPDATE_NS NS_PER_S

@@ -13,6 +13,7 @@
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/file.h"
+#include "base/node_paths.h"
 #include "procs/raft/wal/wal.h"
 #include "procs/raft/wal/wal_segment.h"
 

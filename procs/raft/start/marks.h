@@ -14,6 +14,7 @@
 #define INSI_RAFT_MARKS_H
 
 #include "base/buf.h"
+#include "base/node_paths.h"
 #include "base/path.h"
 #include "procs/raft/wal/wal_format.h"
 

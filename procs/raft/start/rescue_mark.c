@@ -6,6 +6,7 @@
 #include "base/error.h"
 #include "base/file.h"
 #include "base/hash.h"
+#include "base/node_paths.h"
 #include "base/path.h"
 #include "base/version.h"
 

@@ -16,6 +16,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "base/node_paths.h"
 #include "base/path.h"
 #include "base/proc.h"
 #include "base/rng.h"

@@ -10,6 +10,7 @@
 #include "base/config/config.h"
 #include "base/config/config_yaml.h"
 #include "base/error.h"
+#include "base/node_paths.h"
 #include "base/path.h"
 
 static char reported[8192], folder[64];

@@ -13,6 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/node_paths.h"
 #include "base/path.h"
 #include "fake_private.h"
 #include "procs/gateway/gateway.h"

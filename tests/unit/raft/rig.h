@@ -9,7 +9,7 @@
 #include "base/clock.h"
 #include "base/config/config.h"
 #include "base/hash.h"
-#include "base/path.h"
+#include "base/node_paths.h"
 #include "ipc/gateway_raft.h"
 #include "ipc/raft_worker.h"
 #include "shm/pages/board.h"

@@ -13,7 +13,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/hash.h"
-#include "base/path.h"
+#include "base/node_paths.h"
 #include "ipc/command.h"
 #include "ipc/link.h"
 #include "ipc/raft_worker.h"

@@ -17,6 +17,7 @@
 
 #include "base/clock.h"
 #include "base/error.h"
+#include "base/node_paths.h"
 #include "base/path.h"
 #include "insid-supervisor/dev.h"
 #include "insid-supervisor/listen.h"
