@@ -5,7 +5,7 @@
 
 #include "base/clock.h"
 #include "base/config/config.h"
-#include "base/tls_files.h"
+#include "base/node/tls_files.h"
 
 /* The earliest expiry among the certificates and their signers. Warnings begin two weeks before it,
  * or in the last quarter of the certificate's life if that is shorter. Wall time; zeros: there is

@@ -14,12 +14,12 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/cores.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/memory.h"
-#include "base/packet.h"
-#include "base/spawn.h"
+#include "base/node/spawn.h"
+#include "base/os/cores.h"
+#include "base/os/memory.h"
+#include "base/os/packet.h"
 
 #define CHILD_ARGUMENTS 7    /* arguments that every worker gets, including argv[0] */
 #define CHILD_PACKETS_MAX 64 /* per turn, so that one worker cannot block the others */

@@ -18,7 +18,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/proc.h"
+#include "base/model/proc.h"
 
 /* X(name, text) */
 #define CHILD_STATES(X)                                                                            \

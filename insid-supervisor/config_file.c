@@ -12,8 +12,8 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/file.h"
 #include "base/log.h"
+#include "base/os/file.h"
 
 #define CONFIG_FILE_BYTES_MAX (4 << 20)
 #define CONFIG_FILE_MESSAGE_BYTES 1200

@@ -9,8 +9,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/config/node_paths.h"
 #include "base/error.h"
-#include "base/node_paths.h"
 #include "insid-supervisor/control.h"
 
 /* Returns a connection to the node's supervisor, or -1 with errno. */

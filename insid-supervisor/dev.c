@@ -9,9 +9,9 @@
 #include <unistd.h>
 
 #include "base/error.h"
-#include "base/file.h"
-#include "base/path.h"
-#include "base/spawn.h"
+#include "base/node/spawn.h"
+#include "base/os/file.h"
+#include "base/os/path.h"
 #include "insid-supervisor/config_file.h"
 
 #define DEV_IGNORE DEV_FOLDER "/.gitignore"

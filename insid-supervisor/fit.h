@@ -4,7 +4,7 @@
 #define INSI_SUPERVISOR_FIT_H
 
 #include "base/config/config.h"
-#include "base/tmpfs_budget.h"
+#include "base/node/tmpfs_budget.h"
 
 #define FIT_BODY_COPIES 8 /* copies of a large request body in all processes that handle it */
 

@@ -12,9 +12,9 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/log.h"
-#include "base/memory.h"
-#include "base/path.h"
-#include "base/spawn.h"
+#include "base/node/spawn.h"
+#include "base/os/memory.h"
+#include "base/os/path.h"
 #include "insid-supervisor/children.h"
 #include "insid-supervisor/supervise.h"
 

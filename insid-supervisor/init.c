@@ -12,11 +12,11 @@
 
 #include "base/check.h"
 #include "base/config/config.h"
+#include "base/config/node_paths.h"
 #include "base/error.h"
-#include "base/file.h"
-#include "base/node_paths.h"
-#include "base/path.h"
-#include "base/token.h"
+#include "base/model/token.h"
+#include "base/os/file.h"
+#include "base/os/path.h"
 
 #define INIT_DATA "node0" /* the folder of the node in CONFIG_TEMPLATE_SINGLE */
 

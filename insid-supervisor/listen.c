@@ -12,7 +12,7 @@
 
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/loopback.h"
+#include "base/os/loopback.h"
 
 #define LISTEN_BACKLOG 4096
 #define LISTEN_RETRY_NS (10 * NS_PER_MS)

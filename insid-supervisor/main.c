@@ -11,14 +11,14 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
-#include "base/backup/temporary/folder.h"
 #include "base/check.h"
-#include "base/cores.h"
 #include "base/error.h"
-#include "base/file.h"
-#include "base/memory.h"
-#include "base/path.h"
-#include "base/spawn.h"
+#include "base/node/spawn.h"
+#include "base/os/cores.h"
+#include "base/os/file.h"
+#include "base/os/memory.h"
+#include "base/os/path.h"
+#include "base/temporary/folder.h"
 #include "base/version.h"
 #include "insid-supervisor/config_file.h"
 #include "insid-supervisor/ctl.h"

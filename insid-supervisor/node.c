@@ -13,14 +13,14 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-#include "base/ballast.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/log.h"
-#include "base/memory.h"
-#include "base/proc.h"
+#include "base/model/proc.h"
+#include "base/os/ballast.h"
+#include "base/os/failpoint.h"
+#include "base/os/memory.h"
 #include "insid-supervisor/listen.h"
 #include "shm/pages/board.h"
 #include "shm/pages/metrics.h"

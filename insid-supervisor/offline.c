@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "base/error.h"
-#include "base/user.h"
+#include "base/os/user.h"
 #include "insid-supervisor/child.h"
 #include "insid-supervisor/rescue_guard.h"
 

@@ -1,6 +1,6 @@
 /* offline.h - insid --diagnose and --resolve, which read or change a node's folder and then exit.
  *
- * The work needs the formats of log and snapshots, so insi-raft does it (base/proc.h).
+ * The work needs the formats of log and snapshots, so insi-raft does it (base/model/proc.h).
  */
 #ifndef INSI_SUPERVISOR_OFFLINE_H
 #define INSI_SUPERVISOR_OFFLINE_H

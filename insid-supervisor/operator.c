@@ -10,7 +10,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/log.h"
-#include "base/missing.h"
+#include "base/node/missing.h"
 #include "insid-supervisor/reload.h"
 #include "shm/pages/board.h"
 #include "shm/pages/load.h"

@@ -15,7 +15,7 @@
 #include "base/backup/archive/archive.h"
 #include "base/backup/rescue.h"
 #include "base/error.h"
-#include "base/loopback.h"
+#include "base/os/loopback.h"
 #include "insid-supervisor/node.h"
 
 static bool rescue_guard_is_marked(const struct node_paths *paths)

@@ -4,7 +4,7 @@
 #define INSI_SUPERVISOR_RESCUE_GUARD_H
 
 #include "base/config/config.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "insid-supervisor/options.h"
 
 /* At every start, before a file changes. Returns 0 for an ordinary node, and for a rescue node that

@@ -10,9 +10,9 @@
 
 #include "base/backup/archive/archive.h"
 #include "base/error.h"
-#include "base/file.h"
 #include "base/log.h"
-#include "base/spawn.h"
+#include "base/node/spawn.h"
+#include "base/os/file.h"
 #include "insid-supervisor/child.h"
 
 /* ---- the folder ---- */

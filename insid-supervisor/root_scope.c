@@ -6,7 +6,7 @@
 
 #include "base/error.h"
 #include "base/log.h"
-#include "base/root_scope_file.h"
+#include "base/node/root_scope_file.h"
 
 void root_scope_check(const struct node *node)
 {

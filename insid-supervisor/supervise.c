@@ -18,8 +18,8 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/failpoint.h"
 #include "base/log.h"
+#include "base/os/failpoint.h"
 #include "insid-supervisor/notify.h"
 #include "insid-supervisor/operator.h"
 

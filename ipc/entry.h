@@ -20,7 +20,7 @@
 
 #include "base/buf.h"
 #include "base/limits.h"
-#include "base/proc.h"
+#include "base/model/proc.h"
 
 #define ENTRY_VERSION 1
 

@@ -1,7 +1,7 @@
 /* events_gateway.c - the fields of the messages between the events worker and gateways. */
 #include "ipc/events_gateway.h"
 
-#include "base/topics.h"
+#include "base/model/topics.h"
 #include "ipc/link_fields.h"
 
 #define EVENT_LIST_BYTES ((size_t)EVENT_RECIPIENTS_MAX * EVENT_RECIPIENT_BYTES)

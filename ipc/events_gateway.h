@@ -8,11 +8,11 @@
  *
  * Transactions. The events of a transaction share its index. Each has an EVENT of its own, and a
  * window may fill up between two of them. So EVENT and SUBSCRIBE carry an exact position
- * (base/position.h). All other messages name the last index that is complete.
+ * (base/model/position.h). All other messages name the last index that is complete.
  *
  * Subscribers. A subscriber has one subscription. The gateway chooses its number, which is never 0
  * and never used twice on one link. SUBSCRIBE names a scope, and in `topic` a list of patterns
- * (base/topics.h), which may overlap. The subscriber gets all events that match any of them and
+ * (base/model/topics.h), which may overlap. The subscriber gets all events that match any of them and
  * come after its beginning, each once and in index order:
  *   - with from_now, everything after what the worker has applied by then; `after` does not count.
  *     An event that anybody publishes after SUBSCRIBED has arrived is certain to come, because it
@@ -70,8 +70,8 @@
 
 #include "base/bytes.h"
 #include "base/limits.h"
-#include "base/position.h"
-#include "base/token.h"
+#include "base/model/position.h"
+#include "base/model/token.h"
 #include "ipc/link.h"
 
 #define EVENT_LINK_WINDOW_BYTES (8u << 20)

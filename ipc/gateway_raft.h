@@ -30,7 +30,7 @@
 #ifndef INSI_IPC_GATEWAY_RAFT_H
 #define INSI_IPC_GATEWAY_RAFT_H
 
-#include "base/proc.h"
+#include "base/model/proc.h"
 #include "ipc/fields.h"
 #include "ipc/link.h"
 

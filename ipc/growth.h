@@ -10,7 +10,7 @@
 
 #include <stdint.h>
 
-#include "base/proc.h"
+#include "base/model/proc.h"
 #include "base/slice.h"
 
 #define GROWTH_OF(worker) (1u << PROC_WORKER_SLOT(worker))

@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/duty_cycle.h"
+#include "base/os/duty_cycle.h"
 
 #define HELPER_NICE 10 /* added to the main thread's niceness */
 

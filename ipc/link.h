@@ -23,7 +23,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/proc.h"
+#include "base/model/proc.h"
 #include "ipc/hello.h"
 #include "ipc/loop.h"
 #include "ipc/msg.h"

@@ -11,8 +11,8 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/packet.h"
-#include "base/token.h"
+#include "base/model/token.h"
+#include "base/os/packet.h"
 
 #define BELL_SOCKET (SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC)
 #define BELL_BACKLOG 8

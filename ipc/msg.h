@@ -10,7 +10,7 @@
 
 #include <stdbool.h>
 
-#include "base/proc.h"
+#include "base/model/proc.h"
 
 /* X(name, number, elements after the type, from, to) */
 #define MSG_LIST(X)                                                                                \

@@ -18,7 +18,7 @@
 #include <stdint.h>
 
 #include "base/buf.h"
-#include "base/job_id.h"
+#include "base/model/job_id.h"
 
 #define LEASE_ID_BYTES 20
 

@@ -10,7 +10,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "base/proc.h"
+#include "base/model/proc.h"
 
 #define BACKUP_MAGIC_BYTES 8
 #define BACKUP_FIRST_BYTES 24 /* before the list of files */

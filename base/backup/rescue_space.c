@@ -11,7 +11,7 @@
 #include "base/backup/rescue.h"
 #include "base/limits.h"
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/path.h"
 
 #define RESCUE_SPACE_LEVELS 3                  /* from <dataDir>/+undo/data/u up to <dataDir> */
 #define RESCUE_SPACE_EMPTY_BYTES (32u << 20)   /* a node's ballast, and two segments of its log */

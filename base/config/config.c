@@ -6,8 +6,8 @@
 #include <string.h>
 #include <sys/param.h>
 
-#include "base/cores.h"
 #include "base/error.h"
+#include "base/os/cores.h"
 
 #define CONFIG_MEMORY_BODIES 128           /* times limits.maxBody, ... */
 #define CONFIG_MEMORY_BYTES (256ull << 20) /* ... but no more than this, ... */

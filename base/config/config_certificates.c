@@ -7,7 +7,7 @@
 #include "base/config/config.h"
 #include "base/config/config_table.h"
 #include "base/error.h"
-#include "base/file.h"
+#include "base/os/file.h"
 
 #define CERTIFICATES_MESSAGE_BYTES 1200
 

@@ -12,7 +12,7 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/config/config_yaml.h"
-#include "base/file.h"
+#include "base/os/file.h"
 
 #define FILL_BYTES_MAX 65536 /* maximum size of one setting */
 #define FILL_LEFT_OVER                                                                             \

@@ -13,9 +13,9 @@
 #include "base/config/config_store.h"
 #include "base/config/config_table.h"
 #include "base/config/config_yaml.h"
+#include "base/config/node_paths.h"
 #include "base/error.h"
-#include "base/node_paths.h"
-#include "base/path.h"
+#include "base/os/path.h"
 
 #define CONFIG_PATH_BYTES 256
 #define CONFIG_LEVELS 4 /* nested sections in the table, plus one */

@@ -9,7 +9,7 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/config/config_reader.h"
-#include "base/token.h"
+#include "base/model/token.h"
 
 static const char config_template_limits[] =
     "\n"

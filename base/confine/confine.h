@@ -11,8 +11,8 @@
 
 #include <stdbool.h>
 
-#include "base/node_paths.h"
-#include "base/proc.h"
+#include "base/config/node_paths.h"
+#include "base/model/proc.h"
 
 /* The versions of Landlock's ABI that add something we use. */
 enum confine_abi {

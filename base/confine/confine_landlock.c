@@ -12,8 +12,8 @@
 
 #include "base/confine/confine.h"
 #include "base/error.h"
-#include "base/failpoint.h"
-#include "base/memory.h"
+#include "base/os/failpoint.h"
+#include "base/os/memory.h"
 
 /* The system's headers may know only ABI 1. */
 #define ACCESS_OF_ABI_1 ((LANDLOCK_ACCESS_FS_MAKE_SYM << 1) - 1)

@@ -2,7 +2,7 @@
 #ifndef INSI_BASE_CONFINE_SECCOMP_H
 #define INSI_BASE_CONFINE_SECCOMP_H
 
-#include "base/proc.h"
+#include "base/model/proc.h"
 
 /* Installs the filter for this kind of worker. A refused call fails, and never kills the process.
  * Returns E_IO with errno, also on processors other than x86-64 and arm64. */

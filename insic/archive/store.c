@@ -13,7 +13,7 @@
 
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/file.h"
+#include "base/os/file.h"
 #include "insic/text/print.h"
 
 /* A week has many files, so the pause between two listings is a multiple of what one takes. */

@@ -18,7 +18,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/file.h"
+#include "base/os/file.h"
 #include "insic/text/print.h"
 
 #define CHILD_TERM_MS 1000 /* after the end of the command */

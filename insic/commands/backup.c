@@ -6,7 +6,7 @@
 
 #include "base/backup/backup.h"
 #include "base/error.h"
-#include "base/file.h"
+#include "base/os/file.h"
 #include "insic/command.h"
 #include "insic/net/backup_download.h"
 #include "insic/text/output.h"

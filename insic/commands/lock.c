@@ -10,7 +10,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/token.h"
+#include "base/model/token.h"
 #include "insic/child/child.h"
 #include "insic/child/lease.h"
 #include "insic/command.h"

@@ -4,7 +4,7 @@
 
 #include "base/error.h"
 #include "base/limits.h"
-#include "base/token.h"
+#include "base/model/token.h"
 #include "base/version.h"
 #include "insic/command.h"
 #include "insic/net/target.h"

@@ -8,9 +8,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/backup/temporary/node.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "base/temporary/node.h"
 #include "insic/child/child.h"
 #include "insic/command.h"
 #include "insic/text/print.h"

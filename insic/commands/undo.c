@@ -9,10 +9,10 @@
 #include <unistd.h>
 
 #include "base/backup/rescue.h"
-#include "base/backup/temporary/node.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "base/user.h"
+#include "base/os/user.h"
+#include "base/temporary/node.h"
 #include "insic/command.h"
 #include "insic/copy/report.h"
 #include "insic/copy/run.h"

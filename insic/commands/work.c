@@ -3,7 +3,7 @@
 #include <unistd.h>
 
 #include "base/error.h"
-#include "base/token.h"
+#include "base/model/token.h"
 #include "base/utf8.h"
 #include "insic/command.h"
 #include "insic/text/print.h"

@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/file.h"
+#include "base/os/file.h"
 #include "insic/net/blob.h"
 #include "insic/net/download.h"
 #include "insic/text/output.h"

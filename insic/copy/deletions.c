@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/position.h"
+#include "base/model/position.h"
 #include "insic/net/sse.h"
 #include "insic/net/url.h"
 #include "insic/text/print.h"

@@ -5,7 +5,7 @@
 #ifndef INSI_INSIC_COPY_SIDES_H
 #define INSI_INSIC_COPY_SIDES_H
 
-#include "base/token.h"
+#include "base/model/token.h"
 #include "insic/net/client.h"
 
 #define COPY_SCOPE_BYTES (2 * SCOPE_BYTES + 1)

@@ -10,7 +10,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/hash.h"
-#include "base/token.h"
+#include "base/model/token.h"
 #include "base/version.h"
 #include "insic/text/json_text.h"
 #include "insic/text/print.h"

@@ -9,7 +9,7 @@
 #ifndef INSI_INSIC_NET_FOLLOWING_H
 #define INSI_INSIC_NET_FOLLOWING_H
 
-#include "base/position.h"
+#include "base/model/position.h"
 #include "insic/net/client.h"
 #include "insic/net/sse.h"
 

@@ -7,7 +7,7 @@
 
 #include <stddef.h>
 
-#include "base/missing.h"
+#include "base/node/missing.h"
 
 #define HEAD_BYTES_MAX (1u << 20) /* libcurl stores trailers, and some versions have no limit */
 

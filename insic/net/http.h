@@ -13,7 +13,7 @@
 #include <sys/types.h>
 
 #include "base/buf.h"
-#include "base/missing.h"
+#include "base/node/missing.h"
 #include "insic/net/target.h"
 
 struct insic_http;

@@ -7,7 +7,7 @@
 #ifndef INSI_INSIC_NET_SUBSCRIPTION_H
 #define INSI_INSIC_NET_SUBSCRIPTION_H
 
-#include "base/position.h"
+#include "base/model/position.h"
 #include "insic/net/client.h"
 
 /* Follows topics. One that ends in '*' stands for all with that prefix. Begins with new events, or

@@ -10,8 +10,8 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/loopback.h"
-#include "base/token.h"
+#include "base/model/token.h"
+#include "base/os/loopback.h"
 #include "insic/net/lookup.h"
 #include "insic/text/print.h"
 

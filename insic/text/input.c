@@ -8,7 +8,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/file.h"
+#include "base/os/file.h"
 #include "insic/text/print.h"
 
 #define INPUT_CONFIG_BYTES_MAX (4 << 20)

@@ -7,8 +7,8 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/file.h"
 #include "base/limits.h"
+#include "base/os/file.h"
 #include "insic/text/input.h"
 #include "insic/text/print.h"
 #include "insic/text/value.h"

@@ -6,7 +6,7 @@
 
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/token.h"
+#include "base/model/token.h"
 #include "insic/child/relay.h"
 #include "insic/text/print.h"
 #include "insic/work/route.h"

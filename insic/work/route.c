@@ -10,7 +10,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/token.h"
+#include "base/model/token.h"
 #include "insic/text/print.h"
 
 #define ROUTE_SECRET_BYTES_MIN 16
@@ -95,7 +95,7 @@ static int route_open_http(struct work_route *route)
     return 0;
 }
 
-/* Judges by the form (base/token.h), because the cluster may be down. */
+/* Judges by the form (base/model/token.h), because the cluster may be down. */
 static bool route_is_root_token(const char *token)
 {
     const size_t len = strlen(token);

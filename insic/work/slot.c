@@ -10,7 +10,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/hash.h"
-#include "base/token.h"
+#include "base/model/token.h"
 #include "insic/command.h"
 #include "insic/net/job_headers.h"
 #include "insic/text/print.h"

@@ -5,7 +5,7 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/log.h"
-#include "base/tmpfs_budget.h"
+#include "base/node/tmpfs_budget.h"
 #include "ipc/loop.h"
 #include "procs/cacheq/admission.h"
 #include "procs/cacheq/cacheq.h"

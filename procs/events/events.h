@@ -11,7 +11,7 @@
 #ifndef INSI_PROCS_EVENTS_H
 #define INSI_PROCS_EVENTS_H
 
-#include "base/tmpfs_budget.h"
+#include "base/node/tmpfs_budget.h"
 #include "procs/events/fanout.h"
 #include "procs/worker/apply/deleted_scopes.h"
 #include "procs/worker/worker.h"

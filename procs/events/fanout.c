@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/topics.h"
+#include "base/model/topics.h"
 #include "ipc/link_private.h"
 
 /* ---- subscribers by topic ---- */

@@ -22,7 +22,7 @@
 #define INSI_PROCS_EVENTS_FANOUT_H
 
 #include "base/buf.h"
-#include "base/prefix_index.h"
+#include "base/model/prefix_index.h"
 #include "ipc/events_gateway.h"
 #include "procs/events/event_quota.h"
 #include "procs/events/fanout_subscribers.h"

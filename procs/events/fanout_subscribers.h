@@ -6,9 +6,9 @@
 #include <stdint.h>
 #include <sys/queue.h>
 
-#include "base/position.h"
+#include "base/model/position.h"
+#include "base/model/token.h"
 #include "base/table.h"
-#include "base/token.h"
 
 struct topic;
 

@@ -25,14 +25,14 @@
 
 #include <lmdb.h>
 
-#include "base/ballast.h"
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/log.h"
-#include "base/packet.h"
-#include "base/token.h"
+#include "base/model/token.h"
+#include "base/os/ballast.h"
+#include "base/os/packet.h"
 #include "shm/pages/board.h"
 #include "shm/pages/metrics.h"
 

@@ -19,9 +19,9 @@
 #include <stdint.h>
 
 #include "base/config/config.h"
+#include "base/config/node_paths.h"
 #include "base/confine/confine.h"
-#include "base/node_paths.h"
-#include "base/proc.h"
+#include "base/model/proc.h"
 #include "ipc/loop.h"
 
 struct process_hooks {
@@ -34,7 +34,7 @@ struct process_hooks {
     void *arg;
 };
 
-struct process_founding { /* raft before the node starts: see the arguments in base/proc.h */
+struct process_founding { /* raft before the node starts: see the arguments in base/model/proc.h */
     bool prepares;
     const char *backup; /* its name, for messages; NULL: none */
     const char *rescue; /* --rescue: a folder with `before`, or else `backup`; NULL: none */

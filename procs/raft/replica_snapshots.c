@@ -5,8 +5,8 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/log.h"
+#include "base/os/failpoint.h"
 #include "procs/raft/replica_state.h"
 
 #define REPLICA_STRANDED_NS (10 * NS_PER_S)

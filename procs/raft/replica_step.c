@@ -30,8 +30,8 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/log.h"
+#include "base/os/failpoint.h"
 #include "ipc/entry.h"
 #include "shm/pages/metrics.h"
 

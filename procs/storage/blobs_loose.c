@@ -6,7 +6,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "base/share.h"
+#include "base/model/share.h"
 #include "base/version.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"

@@ -13,7 +13,7 @@
 #include "shm/records/blobs.h"
 
 /* A replaced content is kept for downloads in progress. No scope is charged for it, so all of them
- * together share a bound (base/share.h). Both numbers are part of the log's format. */
+ * together share a bound (base/model/share.h). Both numbers are part of the log's format. */
 #define LOOSE_KEPT_MS 60000
 #define LOOSE_KEPT_BYTES (2ull << 30)
 

@@ -14,7 +14,7 @@
  * Either copy may fail: then the map is rebuilt, or stays on the disk.
  *
  * Storage's map also has a bound: storage.maxMemory, or what the other maps cannot claim if that is
- * less (base/tmpfs_budget.h). At three quarters of the bound it begins to leave by an ordinary
+ * less (base/node/tmpfs_budget.h). At three quarters of the bound it begins to leave by an ordinary
  * compaction. The last sixth of the bound is released as that copy advances, so fast writers wait
  * often and briefly, instead of once for the whole copy. If the disk has no space for the map, the
  * bound is ignored.
@@ -67,7 +67,7 @@ enum place_move place_review(struct worker *worker, const struct map_usage *usag
 /* Admits a transaction that takes this many bytes of memory, or else begins to leave it, as
  * with place_leave_memory. Measuring memory takes longer than a small write, so this relies on the
  * refresh after the last commit, unless that shows a shortage. If memory ran short in a pause, one
- * transaction takes its pages from the memory that is kept for work (base/tmpfs_budget.h). */
+ * transaction takes its pages from the memory that is kept for work (base/node/tmpfs_budget.h). */
 bool place_admit(struct worker *worker, uint64_t bytes, uint64_t disk_bytes);
 /* Call after each step of a compaction. Entries that wait for storage's move then try again. */
 void place_on_step(struct worker *worker);

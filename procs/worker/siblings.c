@@ -2,8 +2,8 @@
 #include "procs/worker/siblings.h"
 
 #include "base/check.h"
-#include "base/failpoint.h"
 #include "base/log.h"
+#include "base/os/failpoint.h"
 #include "ipc/link_private.h"
 #include "procs/worker/commit.h"
 #include "procs/worker/worker.h"

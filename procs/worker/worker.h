@@ -2,7 +2,7 @@
 #ifndef INSI_PROCS_WORKER_WORKER_H
 #define INSI_PROCS_WORKER_WORKER_H
 
-#include "base/path.h"
+#include "base/os/path.h"
 #include "procs/worker/apply/worker_kind.h"
 #include "procs/worker/health_policy.h"
 

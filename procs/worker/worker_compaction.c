@@ -2,7 +2,7 @@
  * space or time.
  *
  * The loop's thread copies in steps of a millisecond, and pauses for as long after each one. A
- * helper writes to the disk what the steps have added, one MiB at a time (base/spool.h).
+ * helper writes to the disk what the steps have added, one MiB at a time (base/os/spool.h).
  * The steps of all compactions take at most a tenth of the worker's time, however much is written.
  * Only a move that entries wait for makes no pauses.
  */
@@ -14,8 +14,8 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/log.h"
+#include "base/os/failpoint.h"
 #include "procs/worker/commit.h"
 #include "procs/worker/place.h"
 #include "procs/worker/store/map_reserve.h"

@@ -8,8 +8,8 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/duty_cycle.h"
 #include "base/error.h"
+#include "base/os/duty_cycle.h"
 #include "procs/worker/place.h"
 #include "procs/worker/worker.h"
 #include "shm/map/map_error.h"

@@ -27,8 +27,8 @@
 
 #include "base/hash.h"
 #include "base/limits.h"
+#include "base/model/token.h"
 #include "base/slice.h"
-#include "base/token.h"
 #include "shm/map/map_databases.h"
 
 #define MAP_READERS 4096
@@ -80,7 +80,7 @@ int map_sync(struct map *map); /* everything committed is on the device; E_IO */
 /* E_CORRUPT: the kernel has failed to write a part of the file since the map was opened, or shortly
  * before. Once the page cache drops such pages, reads may return old data or zeros, so the map has
  * to be discarded. This is reported once. Costs one system call and never blocks. Without
- * spool_has_ranges (base/spool.h) it finds nothing, and only a sync does. */
+ * spool_has_ranges (base/os/spool.h) it finds nothing, and only a sync does. */
 int map_check_written(const struct map *map);
 uint64_t map_applied_index(const struct map *map); /* as of the last committed transaction */
 /* Whether the map's file system has this many free bytes. Applying must not depend on it (I2): the

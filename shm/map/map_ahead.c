@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/memory.h"
+#include "base/os/memory.h"
 
 void map_ahead_init(struct map_ahead *ahead)
 {

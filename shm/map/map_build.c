@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/memory.h"
+#include "base/os/memory.h"
 #include "shm/map/map_private.h"
 
 struct map_build {

@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/path.h"
+#include "base/os/path.h"
 
 #define MAP_CRASHES_NAME "reader-crashes"
 

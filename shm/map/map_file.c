@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/failpoint.h"
+#include "base/os/failpoint.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_private.h"
 

@@ -4,7 +4,7 @@
 #ifndef INSI_SHM_MAP_PRIVATE_H
 #define INSI_SHM_MAP_PRIVATE_H
 
-#include "base/path.h"
+#include "base/os/path.h"
 #include "shm/map/map.h"
 #include "shm/map/map_checksum.h"
 #include "shm/map/map_write.h"

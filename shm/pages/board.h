@@ -26,8 +26,8 @@
 #include <stdint.h>
 
 #include "base/limits.h"
-#include "base/missing.h"
-#include "base/proc.h"
+#include "base/model/proc.h"
+#include "base/node/missing.h"
 
 #define BOARD_VERSION 16
 #define BOARD_REPAIRS 3
@@ -66,7 +66,7 @@ struct board_lease { /* raft writes it as one record */
     uint32_t role;         /* enum board_role */
     uint32_t standing;     /* enum board_standing: why this node has no leader */
     /* While WAITING: the nodes of the file that must answer before a new cluster can be founded;
-     * 0: none, or the cluster exists (base/missing.h). */
+     * 0: none, or the cluster exists (base/node/missing.h). */
     uint64_t missing;
     char leader[LIMIT_NODE_ID_BYTES]; /* "" if unknown */
 };

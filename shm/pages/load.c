@@ -2,7 +2,7 @@
 #include "shm/pages/load.h"
 
 #include "base/clock.h"
-#include "base/memory.h"
+#include "base/os/memory.h"
 
 static struct load_of load_of(const struct recent_sum *sum, enum recent_kind kind)
 {

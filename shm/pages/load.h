@@ -3,7 +3,7 @@
 #ifndef INSI_SHM_LOAD_H
 #define INSI_SHM_LOAD_H
 
-#include "base/node_paths.h"
+#include "base/config/node_paths.h"
 #include "shm/pages/metrics.h"
 
 #define LOAD_UNKNOWN UINT64_MAX

@@ -23,8 +23,8 @@
 #include <stdint.h>
 
 #include "base/limits.h"
-#include "base/proc.h"
-#include "base/token.h"
+#include "base/model/proc.h"
+#include "base/model/token.h"
 #include "shm/pages/metrics_bounds.h"
 #include "shm/pages/recent.h"
 #include "shm/pages/shared_file.h"

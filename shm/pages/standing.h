@@ -2,7 +2,7 @@
 #ifndef INSI_SHM_STANDING_H
 #define INSI_SHM_STANDING_H
 
-#include "base/missing.h"
+#include "base/node/missing.h"
 #include "shm/pages/board.h"
 
 /* Writes which nodes are missing, and what can be done: "waits for ..." or "has had no majority

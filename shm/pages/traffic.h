@@ -17,7 +17,7 @@
 #ifndef INSI_SHM_TRAFFIC_H
 #define INSI_SHM_TRAFFIC_H
 
-#include "base/token.h"
+#include "base/model/token.h"
 #include "shm/pages/subscriber_count.h"
 
 #define TRAFFIC_PROBES 64

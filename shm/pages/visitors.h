@@ -1,7 +1,7 @@
 /* visitors.h - a bounded table with one number for each visitor of a scope. traffic.h keeps the
  * counts for the limits of short-lived tokens in such tables.
  *
- * A visitor's id (base/signed_token.h) chooses a bucket. Scopes divide a full bucket equally: a
+ * A visitor's id (base/model/signed_token.h) chooses a bucket. Scopes divide a full bucket equally: a
  * newcomer takes a cell from the scope that has most of them, if that has two more than its own.
  * So one scope alone may use the whole table, but cannot keep another from its share. Visitors
  * never share a cell. One that gets none, or loses its own, is not counted.
@@ -11,7 +11,7 @@
 
 #include <stdint.h>
 
-#include "base/token.h"
+#include "base/model/token.h"
 
 #define VISITORS_BUCKETS 256
 #define VISITORS_BUCKET_CELLS 64

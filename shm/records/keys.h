@@ -35,7 +35,7 @@
 
 #include "base/hash.h"
 #include "base/limits.h"
-#include "base/token.h"
+#include "base/model/token.h"
 #include "shm/map/map_databases.h"
 
 #define KEY_SCOPED_BYTES (SCOPE_BYTES + LIMIT_KEY_BYTES)

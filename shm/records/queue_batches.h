@@ -17,7 +17,7 @@
 #ifndef INSI_SHM_QUEUE_BATCHES_H
 #define INSI_SHM_QUEUE_BATCHES_H
 
-#include "base/job_id.h"
+#include "base/model/job_id.h"
 #include "shm/map/map.h"
 #include "shm/records/keys.h"
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/error.h"
-#include "base/topics.h"
+#include "base/model/topics.h"
 #include "shm/map/map_write.h"
 #include "shm/records/keys.h"
 

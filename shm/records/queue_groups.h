@@ -5,7 +5,7 @@
  *   groups        scope(16) queue                           -> number(1) topics
  *   group_topics  scope(16) text NUL is_prefix(1) number(1)  -> queue
  *
- * `topics` is a list of base/topics.h. `text` is one of them without its '*'.
+ * `topics` is a list of base/model/topics.h. `text` is one of them without its '*'.
  * Each group has a number within its scope.
  *
  * Functions return 0, E_IO or E_CORRUPT unless stated otherwise. Their results are borrowed until

@@ -6,7 +6,7 @@
  *     index(7) flags(1), what the flags name, and its bytes
  *
  *     flag  1  pushed_ms(6)              16  from: length(2) bytes
- *           2  job (base/job_id.h)       32  nothing: pushed_ms is its ready_ms or blocked_ms
+ *           2  job (base/model/job_id.h)       32  nothing: pushed_ms is its ready_ms or blocked_ms
  *           4  dead_attempts(4)          64  nothing: its error is that its lease ended
  *           8  error: length(2) bytes   128  nothing: it keeps its cost; from level 4 on
  *
@@ -25,9 +25,9 @@
 
 #include <lmdb.h>
 
-#include "base/job_id.h"
 #include "base/limits.h"
-#include "base/token.h"
+#include "base/model/job_id.h"
+#include "base/model/token.h"
 
 #define QUEUE_TIME_BYTES 6
 #define QUEUE_ITEM_KEY_BYTES (24 + QUEUE_TIME_BYTES) /* the longest one */

@@ -16,7 +16,7 @@
  *        7      4  bytes
  *       11     24  ended_ms, since_ms, pushed_ms
  *       35     16  the lengths of consumer, error, order_key and headers
- *       51         job (base/job_id.h), these four texts, and the value
+ *       51         job (base/model/job_id.h), these four texts, and the value
  *
  * Readers borrow from the map, and return 0, E_IO or E_CORRUPT, and what else they name.
  */

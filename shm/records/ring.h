@@ -17,7 +17,7 @@
 #ifndef INSI_SHM_RING_H
 #define INSI_SHM_RING_H
 
-#include "base/position.h"
+#include "base/model/position.h"
 #include "shm/map/map.h"
 #include "shm/records/event_dates.h"
 

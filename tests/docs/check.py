@@ -191,7 +191,11 @@ def folders_before():
         for allowed in before.values():  # a folder that may include the parent may include these
             if parent in allowed:
                 allowed |= inner
-        before[parent] = left
+        if parent == "base":  # its own files come first
+            for name in inner:
+                before[name].add(parent)
+        else:
+            before[parent] = left
     return before
 
 
@@ -201,8 +205,8 @@ def wrong_includes():
         for parent, _, names in os.walk(os.path.join(ROOT, folder)):
             own = os.path.relpath(parent, ROOT)
             for name in sorted(name for name in names if name.endswith((".c", ".h"))):
-                used = re.findall(r'^#include "(.+?)(?:/(?:h2o|go|archive|config|confine|temporary|commands|copy|work|cache|queues))?/[^/]+"', read(f"{own}/{name}"), re.M)
-                part = re.sub("/(h2o|go|archive|config|confine|temporary|commands|copy|work|cache|queues)$", "", own)  # these count as their parents
+                used = re.findall(r'^#include "(.+?)(?:/(?:h2o|go|archive|commands|copy|work|cache|queues))?/[^/]+"', read(f"{own}/{name}"), re.M)
+                part = re.sub("/(h2o|go|archive|commands|copy|work|cache|queues)$", "", own)  # these count as their parents
                 for other in sorted(set(used) - before[part] - {part}):
                     yield f"{own}/{name}: includes {other}, against the order in docs/internals/architecture.md"
 

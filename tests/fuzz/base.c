@@ -10,15 +10,15 @@
 #include "base/backup/archive/archive.h"
 #include "base/backup/backup.h"
 #include "base/backup/rescue.h"
-#include "base/backup/temporary/node.h"
 #include "base/base64.h"
 #include "base/clock.h"
 #include "base/config/config.h"
 #include "base/error.h"
-#include "base/file.h"
 #include "base/hash.h"
 #include "base/log.h"
-#include "base/signed_token.h"
+#include "base/model/signed_token.h"
+#include "base/os/file.h"
+#include "base/temporary/node.h"
 #include "tests/fuzz/fuzz.h"
 
 static void count_error(const char *message, void *arg)

@@ -6,7 +6,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "base/file.h"
+#include "base/os/file.h"
 #include "base/version.h"
 #include "ipc/entry.h"
 #include "procs/raft/clock/clock_memory.h"

@@ -12,9 +12,9 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/file.h"
 #include "base/hash.h"
 #include "base/log.h"
+#include "base/os/file.h"
 
 #define ARCHIVE_ID_DIGITS ((size_t)2 * ARCHIVE_CLUSTER_BYTES)
 

@@ -13,7 +13,7 @@
 #include <stdbool.h>
 
 #include "base/backup/archive/archive_format.h"
-#include "base/path.h"
+#include "base/os/path.h"
 
 #define ARCHIVE_ID_FILE "cluster"
 #define ARCHIVE_LOG_BYTES (16u << 20) /* a log file ends with the excerpt that reaches this */

@@ -3,7 +3,7 @@
 
 #include <sys/stat.h>
 
-#include "base/file.h"
+#include "base/os/file.h"
 
 #define MARK_NAME "archived"
 #define MARK_COPIED_NAME ".copied"

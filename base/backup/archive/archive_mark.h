@@ -7,7 +7,7 @@
 #ifndef INSI_BASE_BACKUP_ARCHIVE_ARCHIVE_MARK_H
 #define INSI_BASE_BACKUP_ARCHIVE_ARCHIVE_MARK_H
 
-#include "base/node_paths.h"
+#include "base/config/node_paths.h"
 
 /* Sets `archived`, and does not sync. E_IO with errno. */
 int archive_mark_store(const struct node_paths *paths, uint64_t date_s);

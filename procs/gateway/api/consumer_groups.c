@@ -3,7 +3,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/topics.h"
+#include "base/model/topics.h"
 #include "base/version.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/subscribing.h"

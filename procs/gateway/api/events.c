@@ -2,7 +2,7 @@
 #include <sys/param.h>
 
 #include "base/error.h"
-#include "base/topics.h"
+#include "base/model/topics.h"
 #include "base/version.h"
 #include "ipc/command.h"
 #include "procs/gateway/api/consumer_groups.h"

@@ -11,7 +11,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/memory.h"
+#include "base/os/memory.h"
 #include "base/version.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/metrics_tenants.h"

@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/slice_set.h"
+#include "base/model/slice_set.h"
 #include "procs/gateway/api/metrics_text.h"
 #include "procs/gateway/api/queues.h"
 #include "shm/pages/metrics.h"

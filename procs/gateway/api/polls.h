@@ -11,7 +11,7 @@
 #include "procs/gateway/request/request.h"
 #include "procs/gateway/watch/feed.h"
 
-#define POLLS_MAX (1u << 16) /* scopes share them (base/share.h); above that: 429 */
+#define POLLS_MAX (1u << 16) /* scopes share them (base/model/share.h); above that: 429 */
 
 struct polls *polls_new(struct timers *timers);
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/error.h"
-#include "base/topics.h"
+#include "base/model/topics.h"
 #include "procs/gateway/http/await.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"

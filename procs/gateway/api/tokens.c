@@ -1,8 +1,8 @@
 /* tokens.c - POST /token: signs a short-lived token that is narrower than the caller's API key.
- * It is a read, because nothing is stored (base/signed_token.h). */
+ * It is a read, because nothing is stored (base/model/signed_token.h). */
 #include <sys/param.h>
 
-#include "base/topics.h"
+#include "base/model/topics.h"
 #include "base/version.h"
 #include "procs/gateway/api/api_keys.h"
 #include "procs/gateway/api/handlers.h"

@@ -14,7 +14,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/limits.h"
-#include "base/share.h"
+#include "base/model/share.h"
 
 #define BLOCKING_COMMAND_BYTES 1024
 #define BLOCKING_SPARE_PLACES 1 /* if no more are left, waiters are moved or carried */

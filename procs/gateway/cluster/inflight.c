@@ -17,7 +17,7 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/log.h"
-#include "base/share.h"
+#include "base/model/share.h"
 
 #define INFLIGHT_SLOTS (INFLIGHT_MAX + INFLIGHT_MAX / SHARE_SPARE_PART)
 #define INFLIGHT_ORIGINS 4096

@@ -50,7 +50,7 @@
  * Floors. Each worker keeps a floor of its own. So an entry names the oldest open sequence that
  * concerns one of its workers, and a worker that pauses uses up only its own window.
  *
- * Limits: INFLIGHT_MAX proposals and INFLIGHT_BYTES of entries, which scopes share (base/share.h);
+ * Limits: INFLIGHT_MAX proposals and INFLIGHT_BYTES of entries, which scopes share (base/model/share.h);
  * the window of each worker; and INFLIGHT_PER_ORIGIN proposals of one connection, because clients
  * that reset their requests leave proposals here. The gateway's own proposals belong to no
  * connection. Above a limit: E_BUSY. Only the loop's thread uses this module. It knows neither HTTP

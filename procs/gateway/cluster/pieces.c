@@ -7,12 +7,12 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/token.h"
+#include "base/model/token.h"
 
 enum upload_step { UPLOAD_WAIT, UPLOAD_OPEN, UPLOAD_PIECE, UPLOAD_RENEW, UPLOAD_COMMIT };
 
 struct upload_source { /* has the bytes, and knows the commands */
-    uint64_t slack_ns; /* latency slack of its pieces (base/window.h) */
+    uint64_t slack_ns; /* latency slack of its pieces (procs/gateway/cluster/window.h) */
     bool renews;       /* it needs UPLOAD_RENEW when it has sent nothing for its timeout */
     /* Returns the step that it could send now; never UPLOAD_RENEW. */
     enum upload_step (*next)(struct upload *upload);

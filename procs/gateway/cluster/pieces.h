@@ -4,7 +4,7 @@
  * each entry is proposed:
  *
  *   1. An opening entry goes first and alone, so that the cluster can refuse early.
- *   2. The pieces follow, as the window (base/window.h) and limits.bulkRate allow. Uploads take
+ *   2. The pieces follow, as the window (procs/gateway/cluster/window.h) and limits.bulkRate allow. Uploads take
  *      turns, piece by piece.
  *   3. When all pieces are applied, one entry commits them. Its outcome is that of the upload.
  *
@@ -20,11 +20,11 @@
 
 #include <sys/queue.h>
 
-#include "base/share.h"
-#include "base/window.h"
+#include "base/model/share.h"
 #include "ipc/command.h"
 #include "ipc/gather_buf.h"
 #include "procs/gateway/cluster/inflight.h"
+#include "procs/gateway/cluster/window.h"
 #include "procs/gateway/loop/wait.h"
 
 #define PIECES_WINDOW_MIN (32u << 10) /* bytes in flight: one piece at a time */
@@ -107,7 +107,7 @@ int command_upload_begin(struct piece_sender *sender, const struct command_uploa
  * While its client sends too little, an upload renews itself with an empty piece. If the gateway
  * dies, storage removes the upload after BLOB_UPLOAD_TTL_TIMES the timeout.
  *
- * Scopes share the BLOB_UPLOADS_MAX places of a gateway (base/share.h).
+ * Scopes share the BLOB_UPLOADS_MAX places of a gateway (base/model/share.h).
  */
 
 #define BLOB_UPLOADS_MAX 256

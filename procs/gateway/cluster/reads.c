@@ -10,7 +10,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "shm/map/map_crashes.h"
 
 #define READ_OPEN_TRIES 4 /* if the worker replaces the map meanwhile */

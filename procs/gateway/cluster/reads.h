@@ -66,12 +66,12 @@
 #include <stdint.h>
 #include <sys/queue.h>
 
-#include "base/share.h"
+#include "base/model/share.h"
 #include "procs/gateway/loop/wait.h"
 #include "shm/map/map.h"
 #include "shm/pages/board.h"
 
-#define READ_WAITS_MAX 16384 /* their owners share them (base/share.h) */
+#define READ_WAITS_MAX 16384 /* their owners share them (base/model/share.h) */
 #define READ_RETRY_MS 25 /* retry delay after a refused question, or a failure to open the map */
 
 enum read_mode {

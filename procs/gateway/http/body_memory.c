@@ -6,10 +6,10 @@
 #include <sys/socket.h>
 
 #include "base/clock.h"
-#include "base/duty_cycle.h"
-#include "base/failpoint.h"
 #include "base/log.h"
-#include "base/share.h"
+#include "base/model/share.h"
+#include "base/os/duty_cycle.h"
+#include "base/os/failpoint.h"
 #include "procs/gateway/http/h2o_private.h"
 #include "procs/gateway/http/http2.h"
 #include "procs/gateway/http/http_request.h"

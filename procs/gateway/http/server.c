@@ -10,7 +10,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/tls_files.h"
+#include "base/node/tls_files.h"
 #include "procs/gateway/http/body_memory.h"
 #include "procs/gateway/http/body_stream.h"
 #include "procs/gateway/http/http1.h"

@@ -3,7 +3,7 @@
 #define INSI_GATEWAY_JSON_JOB_H
 
 #include "base/buf.h"
-#include "base/job_id.h"
+#include "base/model/job_id.h"
 
 void json_put_job(struct buf *out, const struct job_id *job); /* "job", unless the item has none */
 void json_put_priority(struct buf *out, int8_t priority);     /* "priority", unless it is 0 */

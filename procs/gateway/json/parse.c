@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/base64.h"
-#include "base/slice_set.h"
+#include "base/model/slice_set.h"
 #include "base/utf8.h"
 #include "procs/gateway/json/scan.h"
 

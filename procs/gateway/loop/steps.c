@@ -4,8 +4,8 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "base/duty_cycle.h"
 #include "base/error.h"
+#include "base/os/duty_cycle.h"
 
 struct step_line { /* exists while its scope has steps */
     struct table_entry entry;

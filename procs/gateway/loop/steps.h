@@ -4,7 +4,7 @@
  * receives. Work that may take longer does a step of STEP_NS and waits in line for the next one.
  * Each scope has a line, and the scopes take turns, however many steps they have. Each turn of the
  * loop does one step. It does more of them while all together stay below BUDGET_TURN_NS and within
- * the usual duty cycle (base/duty_cycle.h). Long work thus advances even when the loop is busy, and
+ * the usual duty cycle (base/os/duty_cycle.h). Long work thus advances even when the loop is busy, and
  * other requests wait for BUDGET_TURN_NS at most.
  *
  * Only the loop's thread uses this module.
@@ -17,12 +17,12 @@
 #include <stdint.h>
 #include <sys/queue.h>
 
-#include "base/share.h"
+#include "base/model/share.h"
 #include "procs/gateway/loop/budget.h"
 #include "procs/gateway/loop/wait.h"
 
 #define STEP_NS 250000ull /* how long a step may take; the step itself checks the clock */
-#define STEPS_MAX 1024    /* maximum queued steps; scopes share them (base/share.h) */
+#define STEPS_MAX 1024    /* maximum queued steps; scopes share them (base/model/share.h) */
 
 typedef void step_fn(void *arg);
 

@@ -19,7 +19,7 @@ bool admission_knows_token(struct request *request);
  * the verdict: REQUEST_ADMITTED or REQUEST_ANSWERED. */
 void admission_decide(struct request *request);
 
-/* Whether the token has all these rights (base/token.h), for a field that needs more than its
+/* Whether the token has all these rights (base/model/token.h), for a field that needs more than its
  * call does. */
 bool admission_check_rights(struct request *request, unsigned rights);
 

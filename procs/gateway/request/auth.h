@@ -5,7 +5,7 @@
  * that the request reads from that map. So a deleted key stops working with the commit that deletes
  * it. The text of a token is never logged and never part of an answer.
  *
- * A short-lived token (base/signed_token.h) has *claims* beside its hash. That hash begins with the
+ * A short-lived token (base/model/signed_token.h) has *claims* beside its hash. That hash begins with the
  * id of its API key, as the key's own does. The key is looked up by this id, and narrowed by the
  * claims.
  */
@@ -15,7 +15,7 @@
 #include <stdbool.h>
 
 #include "base/config/config.h"
-#include "base/signed_token.h"
+#include "base/model/signed_token.h"
 #include "shm/map/map.h"
 #include "shm/pages/board.h"
 #include "shm/records/quota.h"

@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/limits.h"
-#include "base/topics.h"
+#include "base/model/topics.h"
 #include "base/utf8.h"
 #include "base/version.h"
 #include "procs/gateway/http/preconditions.h"

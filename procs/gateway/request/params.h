@@ -51,7 +51,7 @@ bool params_query_key(struct request *request, const char *name, struct slice *o
 bool params_listed_key(struct request *request, const struct json_value *item, const char *name,
                        struct slice *out);
 
-/* Appends the field "topics" to a list of base/topics.h, and checks only their form. */
+/* Appends the field "topics" to a list of base/model/topics.h, and checks only their form. */
 bool params_topics(struct request *request, const struct json_value *array, unsigned least,
                    struct buf *list);
 

@@ -1,6 +1,6 @@
 /* unread.h - bounds the memory of responses that their clients have not read yet.
  *
- * Scopes share the bound (base/share.h), and a read that does not fit is refused. A write has
+ * Scopes share the bound (base/model/share.h), and a read that does not fit is refused. A write has
  * happened by the time that its response is known. So that response may go to the *overflow*, which
  * has a bound of its own, and the scope's next requests of that kind are refused before they run.
  * Popped items are kept even beyond that bound. The size of the queues limits them instead.

@@ -27,7 +27,7 @@ bool write_take_fields(struct request *request, const struct route *route, struc
  * the member with the smallest tmpfs. */
 uint64_t write_cache_limit(const struct request_shared *shared);
 /* The bytes of all large results that a worker remembers. On tmpfs they must fit next to a full
- * cache (base/tmpfs_budget.h). */
+ * cache (base/node/tmpfs_budget.h). */
 uint64_t write_results_limit(const struct request_shared *shared, enum proc worker);
 
 /* ---- to the log: the request then waits for the outcome, or has a refusal ---- */

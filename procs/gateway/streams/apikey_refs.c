@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/token.h"
+#include "base/model/token.h"
 
 static void apikey_refs_note_deadline(struct apikey_refs *keys, const struct apikey_ref *key)
 {

@@ -10,7 +10,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/share.h"
+#include "base/model/share.h"
 #include "shm/pages/metrics.h"
 
 #define SUBSCRIBERS_FIRST_CAPACITY 16

@@ -1,14 +1,14 @@
 /* groups.h - watchers of the same keys, and the groups that a change concerns.
  *
  * Watchers with the same scope and pattern share a group, and so each frame. The cost of a change
- * does not depend on the number of watchers that it does not concern (base/prefix_index.h).
+ * does not depend on the number of watchers that it does not concern (base/model/prefix_index.h).
  */
 #ifndef INSI_GATEWAY_WATCH_GROUPS_H
 #define INSI_GATEWAY_WATCH_GROUPS_H
 
 #include <sys/queue.h>
 
-#include "base/prefix_index.h"
+#include "base/model/prefix_index.h"
 #include "ipc/events_gateway.h"
 #include "shm/records/changes.h"
 

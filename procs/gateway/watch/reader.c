@@ -6,7 +6,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "base/slice_set.h"
+#include "base/model/slice_set.h"
 #include "procs/gateway/watch/change.h"
 #include "shm/map/map_error.h"
 #include "shm/records/volatile.h"

@@ -7,9 +7,9 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "base/file.h"
 #include "base/hash.h"
 #include "base/log.h"
+#include "base/os/file.h"
 
 /* ---- the file ---- */
 

@@ -9,7 +9,7 @@
 #define INSI_RAFT_CLOCK_MEMORY_H
 
 #include "base/clock.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "ipc/helper.h"
 #include "procs/raft/clock/clock_poll.h"
 

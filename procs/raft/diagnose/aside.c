@@ -10,12 +10,12 @@
 #include <unistd.h>
 
 #include "base/amount.h"
-#include "base/ballast.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/log.h"
+#include "base/os/ballast.h"
+#include "base/os/failpoint.h"
 #include "procs/raft/history/history_folder.h"
 #include "procs/raft/wal/wal_end_record.h"
 

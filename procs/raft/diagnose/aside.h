@@ -12,7 +12,7 @@
 #define INSI_RAFT_ASIDE_H
 
 #include "base/buf.h"
-#include "base/node_paths.h"
+#include "base/config/node_paths.h"
 #include "procs/raft/diagnose/situation.h"
 
 enum choice aside_find_unfinished(const struct node_paths *paths);

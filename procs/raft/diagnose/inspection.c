@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "base/error.h"
-#include "base/root_scope_file.h"
+#include "base/node/root_scope_file.h"
 #include "ipc/entry.h"
 #include "procs/raft/diagnose/aside.h"
 #include "procs/raft/history/history_folder.h"

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/file.h"
+#include "base/os/file.h"
 #include "procs/raft/diagnose/aside.h"
 #include "procs/raft/diagnose/diagnosis.h"
 #include "procs/raft/members/found_once.h"

@@ -5,9 +5,9 @@
 #include <sys/param.h>
 #include <unistd.h>
 
+#include "base/config/node_paths.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/node_paths.h"
 #include "shm/pages/metrics.h"
 
 #define HISTORY_UPDATE_NS NS_PER_S

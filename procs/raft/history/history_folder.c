@@ -9,7 +9,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/file.h"
+#include "base/os/file.h"
 #include "procs/raft/wal/wal_cursor.h"
 #include "procs/raft/wal/wal_segment.h"
 

@@ -9,11 +9,11 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/duty_cycle.h"
+#include "base/config/node_paths.h"
 #include "base/error.h"
-#include "base/failpoint.h"
-#include "base/file.h"
-#include "base/node_paths.h"
+#include "base/os/duty_cycle.h"
+#include "base/os/failpoint.h"
+#include "base/os/file.h"
 #include "procs/raft/wal/wal.h"
 #include "procs/raft/wal/wal_segment.h"
 

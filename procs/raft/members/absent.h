@@ -7,7 +7,7 @@
 #define INSI_RAFT_ABSENT_H
 
 #include "base/clock.h"
-#include "base/missing.h"
+#include "base/node/missing.h"
 #include "procs/raft/members/group.h"
 
 #define ABSENT_NS (10 * NS_PER_S)

@@ -9,7 +9,7 @@
 
 #include "base/error.h"
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/path.h"
 
 #define FOUND_ONCE_NAME_BYTES (LIMIT_NODE_ID_BYTES + 32)
 #define FOUND_ONCE_VALUE_BYTES 64

@@ -22,7 +22,7 @@
 
 #include "base/config/config.h"
 #include "base/log_limit.h"
-#include "base/missing.h"
+#include "base/node/missing.h"
 #include "ipc/loop.h"
 #include "procs/raft/members/founding.h"
 #include "procs/raft/members/group.h"

@@ -5,7 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/hash.h"
-#include "base/token.h"
+#include "base/model/token.h"
 
 #define RECOVERY_ID_ROOT_BYTES 5
 #define RECOVERY_ID_SUMMED_BYTES 12

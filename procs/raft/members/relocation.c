@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "base/error.h"
-#include "base/file.h"
 #include "base/log.h"
+#include "base/os/file.h"
 #include "procs/raft/peers/peer_address.h"
 
 #define RELOCATION_FILE "addresses"

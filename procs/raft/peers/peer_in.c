@@ -13,8 +13,8 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/loopback.h"
-#include "base/token.h"
+#include "base/model/token.h"
+#include "base/os/loopback.h"
 #include "procs/raft/peers/peers_private.h"
 
 #define IN_ACCEPTS 16             /* in one turn */

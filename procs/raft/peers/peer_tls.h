@@ -11,7 +11,7 @@
 #include <openssl/ssl.h>
 #include <stdbool.h>
 
-#include "base/tls_files.h"
+#include "base/node/tls_files.h"
 
 struct peer_tls;
 

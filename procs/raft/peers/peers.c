@@ -6,7 +6,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/token.h"
+#include "base/model/token.h"
 #include "procs/raft/peers/peers_private.h"
 
 /* ---- which peers are kept ---- */

@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/token.h"
+#include "base/model/token.h"
 #include "base/version.h"
 #include "procs/raft/peers/peer_cluster.h"
 

@@ -9,10 +9,10 @@
 
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/log.h"
-#include "base/root_scope_file.h"
-#include "base/token.h"
+#include "base/model/token.h"
+#include "base/node/root_scope_file.h"
+#include "base/os/failpoint.h"
 #include "procs/raft/space/disk_guard.h"
 #include "procs/raft/start/marks.h"
 #include "procs/raft/wal/wal_meta.h"

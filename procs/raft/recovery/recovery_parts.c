@@ -11,7 +11,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/spool.h"
+#include "base/os/spool.h"
 #include "shm/records/apikeys.h"
 #include "shm/records/eras.h"
 #include "shm/records/keys.h"

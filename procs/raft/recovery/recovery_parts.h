@@ -14,7 +14,7 @@
 #define INSI_RAFT_RECOVERY_PARTS_H
 
 #include "base/backup/backup.h"
-#include "base/token.h"
+#include "base/model/token.h"
 #include "procs/raft/snapshots/snapshot_store.h"
 
 struct recovery_parts {

@@ -7,7 +7,7 @@
 #ifndef INSI_RAFT_REPLAY_H
 #define INSI_RAFT_REPLAY_H
 
-#include "base/backup/temporary/node.h"
+#include "base/temporary/node.h"
 #include "procs/process/process.h"
 #include "procs/raft/history/rescue_archive.h"
 

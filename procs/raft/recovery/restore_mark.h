@@ -13,7 +13,7 @@
 #ifndef INSI_RAFT_RESTORE_MARK_H
 #define INSI_RAFT_RESTORE_MARK_H
 
-#include "base/node_paths.h"
+#include "base/config/node_paths.h"
 
 /* *out_is_new: no earlier attempt has left the mark. */
 int restore_mark_write(const struct node_paths *paths, bool *out_is_new);

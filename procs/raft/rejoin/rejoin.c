@@ -7,8 +7,8 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/log.h"
+#include "base/os/failpoint.h"
 #include "procs/raft/members/joining.h"
 #include "procs/raft/recovery/join_loop.h"
 #include "procs/raft/recovery/survivors.h"

@@ -6,8 +6,8 @@
 #include <sys/stat.h>
 
 #include "base/clock.h"
-#include "base/file.h"
 #include "base/log.h"
+#include "base/os/file.h"
 #include "shm/pages/metrics.h"
 
 #define SCRUB_HOUR_S 3600ull

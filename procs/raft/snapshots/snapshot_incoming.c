@@ -9,8 +9,8 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/log.h"
+#include "base/os/failpoint.h"
 
 #define INCOMING_MANIFEST SNAPSHOT_INCOMING "/" SNAPSHOT_MANIFEST
 #define INCOMING_READ_BYTES (1u << 20)

@@ -13,7 +13,7 @@
 #ifndef INSI_RAFT_SNAPSHOT_INCOMING_H
 #define INSI_RAFT_SNAPSHOT_INCOMING_H
 
-#include "base/spool.h"
+#include "base/os/spool.h"
 #include "procs/raft/snapshots/snapshot_store.h"
 
 struct incoming {

@@ -5,8 +5,8 @@
 #include <sys/param.h>
 
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/log.h"
+#include "base/os/failpoint.h"
 
 /* ---- messages to senders ---- */
 

@@ -4,8 +4,8 @@
 #define INSI_RAFT_SNAPSHOT_MANIFEST_H
 
 #include "base/hash.h"
-#include "base/path.h"
-#include "base/proc.h"
+#include "base/model/proc.h"
+#include "base/os/path.h"
 #include "procs/raft/wal/members.h"
 #include "procs/raft/wal/wal_format.h"
 

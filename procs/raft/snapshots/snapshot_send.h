@@ -7,7 +7,7 @@
  * queue after them on the same connection and must not wait for long, so the window grows and
  * shrinks with the time that a chunk queues: the time of its answer, less that of the quickest one.
  * So a transfer uses most of a fast network and disk, also a distant one, and little of a slow one.
- * base/window.h would let that time double, which is too much for heartbeats on a narrow link.
+ * procs/gateway/cluster/window.h would let that time double, which is too much for heartbeats on a narrow link.
  */
 #ifndef INSI_RAFT_SNAPSHOT_SEND_H
 #define INSI_RAFT_SNAPSHOT_SEND_H

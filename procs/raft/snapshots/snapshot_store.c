@@ -11,11 +11,11 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/failpoint.h"
-#include "base/file.h"
 #include "base/log.h"
-#include "base/read_error.h"
-#include "base/spool.h"
+#include "base/node/read_error.h"
+#include "base/os/failpoint.h"
+#include "base/os/file.h"
+#include "base/os/spool.h"
 #include "procs/raft/wal/wal_meta.h"
 #include "shm/pages/metrics.h"
 

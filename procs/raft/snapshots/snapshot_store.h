@@ -31,7 +31,7 @@ struct snapshot_list { /* good ones, newest first; zeroed before first use */
 struct snapshot_reading {
     const char *folder;
     /* While the device reads this log's files, a read error is waited for, and is damage if it
-     * lasts (base/read_error.h). NULL: it is E_IO at once. */
+     * lasts (base/node/read_error.h). NULL: it is E_IO at once. */
     const char *log_folder;
     void (*progress)(void *arg); /* after each SNAPSHOT_READ_BYTES and each pause; may be NULL */
     void *arg;

@@ -6,8 +6,8 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/log.h"
+#include "base/os/failpoint.h"
 #include "procs/raft/space/disk_guard.h"
 #include "shm/pages/metrics.h"
 

@@ -27,7 +27,7 @@
 #ifndef INSI_RAFT_SNAPSHOTS_H
 #define INSI_RAFT_SNAPSHOTS_H
 
-#include "base/duty_cycle.h"
+#include "base/os/duty_cycle.h"
 #include "ipc/helper.h"
 #include "procs/raft/snapshots/replay_cost.h"
 #include "procs/raft/snapshots/snapshot_store.h"

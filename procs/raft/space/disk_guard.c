@@ -4,8 +4,8 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/log.h"
-#include "base/memory.h"
-#include "base/path.h"
+#include "base/os/memory.h"
+#include "base/os/path.h"
 
 static int disk_guard_measure(const char *folder, struct disk_space *out)
 {

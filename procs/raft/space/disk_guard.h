@@ -16,7 +16,7 @@
 #define GUARD_MEASURE_MS 100
 #define GUARD_MEASURE_BYTES (4u << 20)
 /* The second floor has space for the log's next two segments. The maps have the ballast
- * (base/ballast.h). */
+ * (base/os/ballast.h). */
 #define GUARD_LAST_BYTES (16ull << 20)
 /* 1/N of a map stays free, for deletes, for changes and for writes in flight. */
 #define GUARD_MAP_PART 8

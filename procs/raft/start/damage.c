@@ -11,9 +11,9 @@
 
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/failpoint.h"
-#include "base/file.h"
 #include "base/log.h"
+#include "base/os/failpoint.h"
+#include "base/os/file.h"
 #include "procs/raft/history/history.h"
 #include "procs/raft/space/disk_guard.h"
 #include "procs/raft/wal/wal_meta.h"

@@ -4,8 +4,8 @@
 #include <errno.h>
 
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/log.h"
+#include "base/os/failpoint.h"
 #include "procs/raft/start/marks.h"
 #include "procs/raft/wal/wal_end_record.h"
 

@@ -10,7 +10,7 @@
 #ifndef INSI_RAFT_DISCARD_H
 #define INSI_RAFT_DISCARD_H
 
-#include "base/node_paths.h"
+#include "base/config/node_paths.h"
 
 /* At a start, before the log is opened: removes what is marked. E_IO, logged. */
 int discard_finish(const struct node_paths *paths);

@@ -7,8 +7,8 @@
 
 #include "base/backup/rescue.h"
 #include "base/error.h"
-#include "base/file.h"
 #include "base/log.h"
+#include "base/os/file.h"
 #include "procs/raft/members/recovery_id.h"
 #include "procs/raft/wal/wal_end_record.h"
 

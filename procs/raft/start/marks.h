@@ -14,8 +14,8 @@
 #define INSI_RAFT_MARKS_H
 
 #include "base/buf.h"
-#include "base/node_paths.h"
-#include "base/path.h"
+#include "base/config/node_paths.h"
+#include "base/os/path.h"
 #include "procs/raft/wal/wal_format.h"
 
 enum mark {

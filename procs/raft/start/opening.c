@@ -3,7 +3,7 @@
 
 #include "base/error.h"
 #include "base/log.h"
-#include "base/read_error.h"
+#include "base/node/read_error.h"
 #include "procs/raft/wal/wal_meta.h"
 #include "procs/raft/wal/wal_salvage.h"
 #include "shm/pages/metrics.h"

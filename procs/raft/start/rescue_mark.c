@@ -3,11 +3,11 @@
 
 #include "base/backup/rescue.h"
 #include "base/bytes.h"
+#include "base/config/node_paths.h"
 #include "base/error.h"
-#include "base/file.h"
 #include "base/hash.h"
-#include "base/node_paths.h"
-#include "base/path.h"
+#include "base/os/file.h"
+#include "base/os/path.h"
 #include "base/version.h"
 
 #define MARK_MAGIC 0x0a31535249534e49ull /* "INSIRS1\n" */

@@ -9,10 +9,10 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "base/file.h"
 #include "base/hash.h"
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/file.h"
+#include "base/os/path.h"
 
 #define END_MAGIC 0x0a314e4549534e49ull /* "INSIEN1\n" */
 

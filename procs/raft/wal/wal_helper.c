@@ -7,9 +7,9 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/duty_cycle.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "base/os/duty_cycle.h"
 #include "procs/raft/wal/wal_meta.h"
 
 /* Older segments are seldom read. In the page cache, a log that grows by gigabytes would displace

@@ -8,10 +8,10 @@
 #include <unistd.h>
 
 #include "base/error.h"
-#include "base/file.h"
 #include "base/log.h"
-#include "base/read_error.h"
-#include "base/token.h"
+#include "base/model/token.h"
+#include "base/node/read_error.h"
+#include "base/os/file.h"
 #include "procs/raft/wal/wal_segment.h"
 
 static int wal_meta_refuse(const char *path, int error, const char *reason)

@@ -8,9 +8,9 @@
 #include <unistd.h>
 
 #include "base/error.h"
-#include "base/file.h"
 #include "base/log.h"
-#include "base/read_error.h"
+#include "base/node/read_error.h"
+#include "base/os/file.h"
 #include "procs/raft/wal/wal_meta.h"
 
 struct recover {

@@ -6,10 +6,10 @@
 #include <sys/param.h>
 
 #include "base/error.h"
-#include "base/failpoint.h"
-#include "base/file.h"
 #include "base/log.h"
-#include "base/read_error.h"
+#include "base/node/read_error.h"
+#include "base/os/failpoint.h"
+#include "base/os/file.h"
 #include "procs/raft/wal/wal_meta.h"
 
 struct salvage_start {                /* a batch with which the log could begin */

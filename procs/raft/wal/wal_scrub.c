@@ -3,12 +3,12 @@
 
 #include <errno.h>
 
-#include "base/duty_cycle.h"
 #include "base/error.h"
-#include "base/file.h"
 #include "base/log.h"
-#include "base/read_error.h"
-#include "base/spool.h"
+#include "base/node/read_error.h"
+#include "base/os/duty_cycle.h"
+#include "base/os/file.h"
+#include "base/os/spool.h"
 #include "procs/raft/wal/wal_meta.h"
 #include "procs/raft/wal/wal_private.h"
 

@@ -13,11 +13,11 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/duty_cycle.h"
 #include "base/error.h"
-#include "base/file.h"
-#include "base/read_error.h"
-#include "base/spool.h"
+#include "base/node/read_error.h"
+#include "base/os/duty_cycle.h"
+#include "base/os/file.h"
+#include "base/os/spool.h"
 
 #define WAL_DIRECT_ALIGN 4096
 #define WAL_LIST_CAPACITY_MIN 64

@@ -12,7 +12,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 
-#include "base/path.h"
+#include "base/os/path.h"
 #include "procs/raft/wal/wal_format.h"
 
 void wal_segment_name(char out[PATH_JOIN_BYTES], const char *folder, uint64_t sequence);

@@ -14,9 +14,9 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/log.h"
-#include "base/token.h"
+#include "base/model/token.h"
+#include "base/os/failpoint.h"
 #include "procs/raft/wal/wal_meta.h"
 #include "shm/pages/metrics.h"
 

@@ -14,7 +14,7 @@
 #ifndef INSI_RAFT_WORKER_STREAMS_H
 #define INSI_RAFT_WORKER_STREAMS_H
 
-#include "base/proc.h"
+#include "base/model/proc.h"
 #include "ipc/link.h"
 #include "procs/raft/wal/wal.h"
 #include "procs/raft/workers/worker_cursor.h"

@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/job_id.h"
+#include "base/model/job_id.h"
 #include "base/version.h"
 #include "ipc/transaction.h"
 #include "procs/worker/apply/once.h"

@@ -11,7 +11,7 @@
 #ifndef INSI_PROCS_WORKER_APPLY_APPLY_H
 #define INSI_PROCS_WORKER_APPLY_APPLY_H
 
-#include "base/proc.h"
+#include "base/model/proc.h"
 #include "ipc/command.h"
 #include "procs/worker/apply/sessions.h"
 #include "shm/records/changes.h"

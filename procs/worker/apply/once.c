@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/share.h"
+#include "base/model/share.h"
 #include "ipc/popped.h"
 #include "procs/worker/apply/slots.h"
 

@@ -19,7 +19,7 @@
  *      E_KEYS_FULL, or E_TRANSACTION_TOO_LARGE if it could never fit. A plain write cannot be taken
  *      back, so its success must be small: an ack, nack or extend is remembered with a bit for each
  *      of its ids, which the repetition brings again.
- *   6. Scopes share both bounds by base/share.h.
+ *   6. Scopes share both bounds by base/model/share.h.
  *
  * IDEMPOTENT names no scope and no limit_bytes. For it, only a transaction that succeeds is held to
  * rule 5, with the limit_bytes of its part, and rule 6 does not apply.

@@ -15,7 +15,7 @@
 #ifndef INSI_PROCS_WORKER_APPLY_OUTCOMES_H
 #define INSI_PROCS_WORKER_APPLY_OUTCOMES_H
 
-#include "base/proc.h"
+#include "base/model/proc.h"
 #include "ipc/worker_worker.h"
 #include "shm/map/map.h"
 

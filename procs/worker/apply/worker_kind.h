@@ -12,7 +12,7 @@
 #include <stdint.h>
 
 #include "base/config/config.h"
-#include "base/proc.h"
+#include "base/model/proc.h"
 #include "ipc/link.h"
 #include "procs/worker/apply/apply.h"
 

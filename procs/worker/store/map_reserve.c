@@ -6,8 +6,8 @@
 #include <stddef.h>
 #include <sys/param.h>
 
-#include "base/ballast.h"
 #include "base/log.h"
+#include "base/os/ballast.h"
 
 static struct {
     const char *path;

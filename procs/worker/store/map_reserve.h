@@ -1,7 +1,7 @@
 /* map_reserve.h - ensures that the disk has a block for each page that a worker writes.
  *
  * A map is written through memory. If the file system has no block for a page, the write ends in a
- * SIGBUS. So the worker begins no transaction unless the node's ballast (base/ballast.h)
+ * SIGBUS. So the worker begins no transaction unless the node's ballast (base/os/ballast.h)
  * has space for it. Other free space does not count: others may take it at the same time, and it
  * does not reflect a quota. If a page finds no block, the handler of SIGBUS (store.c) takes one
  * from the ballast, and the transaction continues.

@@ -11,8 +11,8 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/log.h"
+#include "base/os/failpoint.h"
 #include "shm/pages/metrics.h"
 
 /* One transaction reads this much, in a millisecond or less. The thread then pauses. */

@@ -12,9 +12,9 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/log.h"
-#include "base/spool.h"
+#include "base/os/failpoint.h"
+#include "base/os/spool.h"
 
 #define LOAD_READ_BYTES (1u << 20)
 

@@ -35,7 +35,7 @@
  *      mark has the CRC of the file, which shows any change since the stop. A walk then compares
  *      the records with their checksum, which shows damage from before the stop. Both are left out
  *      if the file is larger than STORE_VERIFY_BYTES, or when time is up. A read error is damage
- *      only if it lasts (base/read_error.h).
+ *      only if it lasts (base/node/read_error.h).
  *  10. A damaged map of an earlier run may be the last copy of its data. Its file stays as
  *      <folder>.damaged, unless the rebuild may need the space.
  *
@@ -46,7 +46,7 @@
 
 #include <stdint.h>
 
-#include "base/path.h"
+#include "base/os/path.h"
 #include "shm/map/map.h"
 
 #define STORE_CRASHES 5

@@ -6,8 +6,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/ballast.h"
-#include "base/file.h"
+#include "base/os/ballast.h"
+#include "base/os/file.h"
 #include "tests/unit/lib/small_disk.h"
 
 static char path[80];

@@ -15,10 +15,10 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/config/node_paths.h"
 #include "base/error.h"
-#include "base/node_paths.h"
-#include "base/path.h"
-#include "base/proc.h"
+#include "base/model/proc.h"
+#include "base/os/path.h"
 #include "base/rng.h"
 
 Test(buf, grows_to_its_bound_and_no_further)

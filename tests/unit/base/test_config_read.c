@@ -9,9 +9,9 @@
 #include "base/check.h"
 #include "base/config/config.h"
 #include "base/config/config_yaml.h"
+#include "base/config/node_paths.h"
 #include "base/error.h"
-#include "base/node_paths.h"
-#include "base/path.h"
+#include "base/os/path.h"
 
 static char reported[8192], folder[64];
 

@@ -20,7 +20,7 @@
 #include <unistd.h>
 
 #include "base/confine/confine.h"
-#include "base/memory.h"
+#include "base/os/memory.h"
 #include "tests/unit/lib/scratch.h"
 
 enum outcome { WORKED, REFUSED, FAILED_OTHERWISE, NOT_CONFINED };

@@ -3,7 +3,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "base/duty_cycle.h"
+#include "base/os/duty_cycle.h"
 
 #define STEP_NS (3 * NS_PER_MS)
 

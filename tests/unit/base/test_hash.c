@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "base/token.h"
+#include "base/model/token.h"
 
 static void expect_hex(const uint8_t *digest, const char *expected)
 {

@@ -1,6 +1,6 @@
 #include <criterion/criterion.h>
 
-#include "base/job_id.h"
+#include "base/model/job_id.h"
 
 static void expect_text(struct job_id id, const char *expected)
 {

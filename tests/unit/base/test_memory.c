@@ -9,9 +9,9 @@
 #include <unistd.h>
 
 #include "base/config/config.h"
-#include "base/cores.h"
-#include "base/file.h"
-#include "base/memory.h"
+#include "base/os/cores.h"
+#include "base/os/file.h"
+#include "base/os/memory.h"
 
 #define MIB (1ull << 20)
 

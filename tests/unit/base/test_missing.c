@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "base/missing.h"
+#include "base/node/missing.h"
 
 #define ENDING ": insid founds a new cluster when all nodes of the file answer, or with --found"
 

@@ -1,7 +1,7 @@
 /* Positions as text, and their order. */
 #include <criterion/criterion.h>
 
-#include "base/position.h"
+#include "base/model/position.h"
 
 Test(position, texts_keep_their_form_and_order)
 {

@@ -1,7 +1,7 @@
 /* The rule for what scopes share, and the ledger that applies it. */
 #include <criterion/criterion.h>
 
-#include "base/share.h"
+#include "base/model/share.h"
 
 static const struct scope busy = {{1}}, quiet = {{1, [SCOPE_BYTES - 1] = 1}}; /* the same hash */
 

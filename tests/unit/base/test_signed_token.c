@@ -1,8 +1,8 @@
 /* Short-lived tokens: what is signed comes back, and nothing else is accepted. */
 #include <criterion/criterion.h>
 
-#include "base/signed_token.h"
-#include "base/topics.h"
+#include "base/model/signed_token.h"
+#include "base/model/topics.h"
 
 static const struct signed_token claims = {.apikey = {"0123456789a"},
                                            .deadline_ms = 1800000000000,

@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "base/slice_set.h"
+#include "base/model/slice_set.h"
 
 Test(slice_set, has_each_text_once)
 {

@@ -11,12 +11,12 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/failpoint.h"
 #include "base/hash.h"
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/failpoint.h"
+#include "base/os/path.h"
+#include "base/os/spool.h"
 #include "base/rng.h"
-#include "base/spool.h"
 
 static char folder[64], path[96];
 

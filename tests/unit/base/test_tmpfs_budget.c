@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/error.h"
-#include "base/tmpfs_budget.h"
+#include "base/node/tmpfs_budget.h"
 
 #define MIB (1ull << 20)
 #define AMPLE (1ull << 40)

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "procs/worker/store/snapshot_copy.h"
 #include "tests/unit/lib/scratch.h"
 #include "tests/unit/worker/rewriting.h"

@@ -2,7 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/tmpfs_budget.h"
+#include "base/node/tmpfs_budget.h"
 #include "base/version.h"
 #include "procs/cacheq/eviction.h"
 #include "shm/map/map_private.h"

@@ -1,5 +1,5 @@
 #include "feeding.h"
-#include "base/topics.h"
+#include "base/model/topics.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "base/version.h"
 #include "ipc/link_private.h"
 #include "procs/worker/store/snapshot_copy.h"

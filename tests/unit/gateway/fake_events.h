@@ -4,7 +4,7 @@
 #ifndef INSI_TESTS_UNIT_GATEWAY_FAKE_EVENTS_H
 #define INSI_TESTS_UNIT_GATEWAY_FAKE_EVENTS_H
 
-#include "base/topics.h"
+#include "base/model/topics.h"
 #include "fake_node.h"
 #include "ipc/events_gateway.h"
 

@@ -15,7 +15,7 @@
 #include <sys/types.h>
 
 #include "base/clock.h"
-#include "base/token.h"
+#include "base/model/token.h"
 #include "ipc/link.h"
 #include "shm/map/map.h"
 #include "shm/pages/board.h"

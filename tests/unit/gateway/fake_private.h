@@ -2,7 +2,7 @@
 #ifndef INSI_TESTS_UNIT_GATEWAY_FAKE_PRIVATE_H
 #define INSI_TESTS_UNIT_GATEWAY_FAKE_PRIVATE_H
 
-#include "base/node_paths.h"
+#include "base/config/node_paths.h"
 #include "fake_node.h"
 
 /* settings: as of fake_options; they do not change where things are. */

@@ -13,8 +13,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/node_paths.h"
-#include "base/path.h"
+#include "base/config/node_paths.h"
+#include "base/os/path.h"
 #include "fake_private.h"
 #include "procs/gateway/gateway.h"
 #include "tests/unit/lib/scratch.h"

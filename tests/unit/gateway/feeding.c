@@ -11,7 +11,7 @@
 #include "base/bytes.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "shm/records/volatile.h"
 #include "tests/unit/lib/scratch.h"
 

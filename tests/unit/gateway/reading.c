@@ -8,7 +8,7 @@
 
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "tests/unit/lib/scratch.h"
 
 struct reading reading;

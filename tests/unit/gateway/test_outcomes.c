@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "base/error.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "fake_node.h"
 #include "fake_storage.h"
 #include "procs/gateway/cluster/inflight.h"

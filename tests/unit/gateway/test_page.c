@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/path.h"
+#include "base/os/path.h"
 #include "base/rng.h"
 #include "procs/gateway/api/page.h"
 

@@ -8,7 +8,7 @@
 
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "tests/unit/gateway/reading.h"
 
 TestSuite(read, .init = reading_start, .fini = reading_stop, .timeout = 60);

@@ -9,7 +9,7 @@
 
 #include "base/backup/backup.h"
 #include "base/config/config.h"
-#include "base/file.h"
+#include "base/os/file.h"
 #include "base/rng.h"
 #include "insic/archive/chores.h"
 #include "insic/archive/prune.h"

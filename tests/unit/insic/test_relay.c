@@ -3,8 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/file.h"
 #include "base/limits.h"
+#include "base/os/file.h"
 #include "insic/child/relay.h"
 #include "tests/unit/insic/capture.h"
 

@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "base/error.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "ipc/link_private.h"
 #include "link_ends.h"
 #include "tests/unit/lib/timing.h"

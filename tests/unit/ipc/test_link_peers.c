@@ -12,7 +12,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/path.h"
+#include "base/os/path.h"
 #include "base/rng.h"
 #include "ipc/link_private.h"
 #include "link_ends.h"

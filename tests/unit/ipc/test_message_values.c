@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/topics.h"
+#include "base/model/topics.h"
 #include "message_samples.h"
 
 TestSuite(message_values, .init = open_link, .fini = close_link);

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/proc.h"
+#include "base/model/proc.h"
 
 #define LAUNCH_FDS 3
 #define LAUNCH_FD_FREE (PROC_FD_CONFIG + 1)

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/path.h"
+#include "base/os/path.h"
 
 #define SCRATCH_PATH_BYTES 64
 #define SCRATCH_FREE_BYTES (4ull << 30) /* for all tests that run at once */

@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/path.h"
+#include "base/os/path.h"
 
 char small_disk[64];
 static int small_disk_filler = -1;

@@ -12,7 +12,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "base/version.h"
 #include "procs/raft/peers/peers_private.h"
 #include "tests/unit/lib/ports.h"

@@ -8,8 +8,8 @@
 
 #include "base/clock.h"
 #include "base/config/config.h"
+#include "base/config/node_paths.h"
 #include "base/hash.h"
-#include "base/node_paths.h"
 #include "ipc/gateway_raft.h"
 #include "ipc/raft_worker.h"
 #include "shm/pages/board.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/error.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "base/version.h"
 #include "ipc/entry.h"
 #include "procs/raft/members/level.h"

@@ -9,7 +9,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/proc.h"
+#include "base/model/proc.h"
 #include "procs/raft/snapshots/snapshot_store.h"
 #include "tests/unit/lib/timing.h"
 #include "tests/unit/raft/rig.h"

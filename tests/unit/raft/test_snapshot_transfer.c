@@ -8,7 +8,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "tests/unit/raft/transfer.h"
 
 #define KIB 1024ull

@@ -6,8 +6,8 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/file.h"
-#include "base/path.h"
+#include "base/os/file.h"
+#include "base/os/path.h"
 #include "procs/raft/snapshots/snapshots.h"
 
 static bool add(struct snapshots *snapshots, uint64_t index)

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "base/file.h"
+#include "base/os/file.h"
 #include "procs/raft/members/recovery_id.h"
 #include "procs/raft/recovery/recovery.h"
 #include "tests/unit/raft/friend.h"

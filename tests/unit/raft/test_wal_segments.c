@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/duty_cycle.h"
 #include "base/error.h"
+#include "base/os/duty_cycle.h"
 #include "procs/raft/wal/wal_scrub.h"
 #include "tests/unit/raft/log_folder.h"
 

@@ -10,7 +10,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "base/rng.h"
 #include "tests/unit/lib/scratch.h"
 

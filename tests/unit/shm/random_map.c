@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "base/error.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "base/rng.h"
 #include "shm/map/map_copy.h"
 #include "shm/map/map_private.h"

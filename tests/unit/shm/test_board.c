@@ -11,7 +11,7 @@
 
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "shm/pages/board.h"
 #include "tests/unit/lib/timing.h"
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/error.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "base/rng.h"
 #include "shm/map/map_write.h"
 #include "shm/records/changes.h"

@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
-#include "base/path.h"
+#include "base/os/path.h"
 #include "base/rng.h"
 #include "shm/map/map.h"
 #include "shm/records/keys.h"

@@ -6,7 +6,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "shm/map/map.h"
 #include "shm/records/apikeys.h"
 #include "shm/records/keys.h"

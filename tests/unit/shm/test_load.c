@@ -6,8 +6,8 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "base/file.h"
-#include "base/memory.h"
+#include "base/os/file.h"
+#include "base/os/memory.h"
 #include "shm/pages/load.h"
 
 static struct node_paths paths;

@@ -6,7 +6,7 @@
 
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "random_map.h"
 #include "shm/map/map_compaction.h"
 #include "shm/map/map_copy.h"

@@ -7,7 +7,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "shm/records/ring.h"
 
 static char folder[64];

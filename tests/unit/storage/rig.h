@@ -11,9 +11,9 @@
 #include <sys/types.h>
 
 #include "base/clock.h"
+#include "base/config/node_paths.h"
 #include "base/error.h"
 #include "base/hash.h"
-#include "base/node_paths.h"
 #include "ipc/command.h"
 #include "ipc/link.h"
 #include "ipc/raft_worker.h"

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "base/version.h"
 #include "shm/records/keys.h"
 #include "tests/unit/lib/scratch.h"

@@ -6,7 +6,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/file.h"
+#include "base/os/file.h"
 #include "procs/worker/apply/deleted_scopes.h"
 #include "procs/worker/sweeper.h"
 #include "rig.h"

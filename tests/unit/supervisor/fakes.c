@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "insid-supervisor/node.h"
 #include "insid-supervisor/supervise.h"
 #include "tests/unit/lib/ports.h"

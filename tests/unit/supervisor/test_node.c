@@ -16,9 +16,9 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/config/node_paths.h"
 #include "base/error.h"
-#include "base/node_paths.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "insid-supervisor/dev.h"
 #include "insid-supervisor/listen.h"
 #include "insid-supervisor/node.h"

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "base/error.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "insid-supervisor/config_file.h"
 #include "insid-supervisor/options.h"
 

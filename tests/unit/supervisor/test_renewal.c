@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/file.h"
+#include "base/os/file.h"
 #include "insid-supervisor/reload.h"
 #include "insid-supervisor/renewal.h"
 

@@ -8,7 +8,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/node_paths.h"
+#include "base/config/node_paths.h"
 #include "fakes.h"
 #include "shm/pages/board.h"
 #include "tests/unit/lib/timing.h"

@@ -6,7 +6,7 @@
 #include "base/bytes.h"
 #include "base/hash.h"
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "tests/unit/lib/scratch.h"
 
 char applying_folder[64];

@@ -3,7 +3,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "base/path.h"
+#include "base/os/path.h"
 #include "base/rng.h"
 #include "shm/map/map_compaction.h"
 #include "shm/map/map_copy.h"

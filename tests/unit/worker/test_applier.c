@@ -7,7 +7,7 @@
 
 #include "applying.h"
 #include "base/limits.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "base/rng.h"
 #include "tests/unit/lib/rounds.h"
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "applying.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "base/version.h"
 #include "procs/worker/store/snapshot_copy.h"
 

@@ -6,8 +6,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/ballast.h"
 #include "base/error.h"
+#include "base/os/ballast.h"
 #include "procs/worker/store/map_reserve.h"
 #include "procs/worker/store/store.h"
 #include "tests/unit/lib/small_disk.h"

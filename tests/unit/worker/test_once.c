@@ -3,8 +3,8 @@
 
 #include "applying.h"
 #include "base/bytes.h"
+#include "base/model/share.h"
 #include "base/rng.h"
-#include "base/share.h"
 #include "procs/worker/apply/slots.h"
 
 #define SESSION 7

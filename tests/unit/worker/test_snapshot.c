@@ -12,7 +12,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "procs/worker/store/snapshot_copy.h"
 #include "procs/worker/store/snapshot_load.h"
 #include "procs/worker/store/store.h"

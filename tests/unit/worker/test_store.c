@@ -11,7 +11,7 @@
 
 #include "base/error.h"
 #include "base/log.h"
-#include "base/path.h"
+#include "base/os/path.h"
 #include "procs/worker/store/store.h"
 
 #define NEEDED_BYTES (1u << 20)
