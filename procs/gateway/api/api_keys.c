@@ -35,24 +35,6 @@ static bool api_keys_refuse(struct request *request, const char *message)
     return false;
 }
 
-static bool api_keys_parse_id(struct request *request, const struct json_value *value,
-                              struct slice *out)
-{
-    struct token_id *id = http_alloc(request->http, sizeof(*id));
-    struct slice text;
-    *out = slice_of(id, sizeof(*id));
-    return json_text(value, &text) && token_id_parse(text, id);
-}
-
-static bool api_keys_parse_scope(struct request *request, const struct json_value *value,
-                                 struct slice *out)
-{
-    struct scope *scope = http_alloc(request->http, sizeof(*scope));
-    struct slice text;
-    *out = slice_of(scope, sizeof(*scope));
-    return json_text(value, &text) && hash_parse_hex(text, scope, sizeof(*scope));
-}
-
 static bool api_keys_take_key(struct request *request, const struct json_value *value,
                               struct command *command)
 {
@@ -75,11 +57,11 @@ static bool api_keys_take_target(struct request *request, const struct json_valu
     const struct json_value *key = json_find(body, "key"), *id = json_find(body, "id");
     const struct json_value *scope = may_be_scope ? json_find(body, "scope") : NULL;
     if (key == NULL && id == NULL && scope != NULL)
-        return api_keys_parse_scope(request, scope, &command->target) ||
+        return params_parse_scope(request, scope, &command->target) ||
                api_keys_refuse(request, "'scope' must be 32 hex digits, as in /admin/api/list");
     if (id == NULL)
         return api_keys_take_key(request, key, command);
-    if (!api_keys_parse_id(request, id, &command->target))
+    if (!params_parse_key_id(request, id, &command->target))
         return api_keys_refuse(request, "'id' must be 'key_' and 24 hex digits");
     const struct slice named = command->target;
     if (key != NULL && !api_keys_take_key(request, key, command))
@@ -98,15 +80,6 @@ static bool api_keys_take_name(struct request *request, const struct json_value 
     if (memchr(name->data, '\0', name->len) != NULL)
         return api_keys_refuse(request, "'key_name' contains a NUL byte");
     return true;
-}
-
-bool api_keys_take_scope(struct request *request, const struct json_value *value,
-                         struct slice *target)
-{
-    return value == NULL || api_keys_parse_id(request, value, target) ||
-           api_keys_parse_scope(request, value, target) ||
-           api_keys_refuse(request,
-                           "'scope' must be an 'id' or a 'scope' that /admin/api/list shows");
 }
 
 /* 0: the item is not the name of a right. */
@@ -162,7 +135,7 @@ static bool api_keys_take_new(struct request *request, const struct json_value *
                                         REPLY_BAD_REQUEST};
     return api_keys_take_name(request, json_find(body, "key_name"), &command->name) &&
            unknown_fields_check_new_key(request, body) &&
-           api_keys_take_scope(request, json_find(body, "scope"), &command->target) &&
+           params_scope(request, json_find(body, "scope"), &command->target) &&
            api_keys_take_rights(request, body, &command->withheld) &&
            api_keys_take_prefix(request, body, &command->prefix) &&
            (json_find(body, life.name) == NULL ||

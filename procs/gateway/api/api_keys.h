@@ -5,12 +5,8 @@
 #include "procs/gateway/request/request.h"
 #include "shm/records/apikeys.h"
 
-/* Takes the id of an API key or of a scope, into the request's memory. If value is NULL, the target
- * stays as it is. False: it has built a refusal. */
-bool api_keys_take_scope(struct request *request, const struct json_value *value,
-                         struct slice *target);
-
-/* Take the fields "rights" and "prefix" in the same way. The prefix must be within the caller's. */
+/* Take the fields "rights" and "prefix" into the request's memory. The prefix must be within the
+ * caller's. False: they have built a refusal. */
 bool api_keys_take_rights(struct request *request, const struct json_value *body,
                           uint64_t *withheld);
 bool api_keys_take_prefix(struct request *request, const struct json_value *body,

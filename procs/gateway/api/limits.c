@@ -5,7 +5,6 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "ipc/transaction.h"
-#include "procs/gateway/api/api_keys.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/audit.h"
@@ -219,7 +218,7 @@ static bool limits_take_body(struct request *request)
         bytes_put_u64(call->wanted + kind * sizeof(uint64_t), QUOTA_KEPT);
     const struct json_value *scope = json_find(body, "scope");
     return limits_take_all(request, body, true, call->wanted) &&
-           api_keys_take_scope(request, scope != NULL ? scope : &missing, &call->target);
+           params_scope(request, scope != NULL ? scope : &missing, &call->target);
 }
 
 _Static_assert(CONFIG_NONE == QUOTA_NONE && CONFIG_SCOPE_LIMITS == QUOTA_KINDS,
@@ -362,7 +361,7 @@ static int limits_take_query(struct request *request, struct map *map, MDB_txn *
         return 0;
     if (!request->who.is_root)
         request_refuse(request, REPLY_FORBIDDEN, "'scope' needs the root token");
-    else if (api_keys_take_scope(request, &scope, &call->target))
+    else if (params_scope(request, &scope, &call->target))
         return call_limits_find_scope(request, map, txn);
     return 0;
 }

@@ -1,4 +1,4 @@
-/* params.c - the body, keys and their reach, numbers and durations, values, and tags. */
+/* params.c - the body, keys and their reach, numbers and durations, values, tags, and ids. */
 #include "procs/gateway/request/params.h"
 
 #include <stdio.h>
@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/error.h"
+#include "base/hash.h"
 #include "base/limits.h"
 #include "base/model/topics.h"
 #include "base/utf8.h"
@@ -605,4 +606,32 @@ bool params_tags(struct request *request, struct command *command)
 {
     return params_take_tags(request, "if-match", &command->if_match) &&
            params_take_tags(request, "if-none-match", &command->if_none_match);
+}
+
+/* ---- ids of API keys and scopes ---- */
+
+bool params_parse_key_id(struct request *request, const struct json_value *value, struct slice *out)
+{
+    struct token_id *id = http_alloc(request->http, sizeof(*id));
+    struct slice text;
+    *out = slice_of(id, sizeof(*id));
+    return json_text(value, &text) && token_id_parse(text, id);
+}
+
+bool params_parse_scope(struct request *request, const struct json_value *value, struct slice *out)
+{
+    struct scope *scope = http_alloc(request->http, sizeof(*scope));
+    struct slice text;
+    *out = slice_of(scope, sizeof(*scope));
+    return json_text(value, &text) && hash_parse_hex(text, scope, sizeof(*scope));
+}
+
+bool params_scope(struct request *request, const struct json_value *value, struct slice *target)
+{
+    if (value == NULL || params_parse_key_id(request, value, target) ||
+        params_parse_scope(request, value, target))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST,
+                   "'scope' must be an 'id' or a 'scope' that /admin/api/list shows");
+    return false;
 }

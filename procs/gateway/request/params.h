@@ -134,4 +134,12 @@ bool params_raw(struct request *request, bool *out);
 /* The headers If-Match and If-None-Match, as if_match and if_none_match in the request's memory. */
 bool params_tags(struct request *request, struct command *command);
 
+/* These two parse the id of an API key or of a scope into the request's memory, and refuse nothing
+ * by themselves. */
+bool params_parse_key_id(struct request *request, const struct json_value *value,
+                         struct slice *out);
+bool params_parse_scope(struct request *request, const struct json_value *value, struct slice *out);
+/* The field "scope", which may have either id. If value is NULL, the target stays as it is. */
+bool params_scope(struct request *request, const struct json_value *value, struct slice *target);
+
 #endif
