@@ -422,13 +422,17 @@ $(CPPCHECKED): $(filter-out tests/%,$(LINTED) $(filter %.h,$(C_FILES))) $(RECIPE
 	    $(filter %.c,$^)
 	@mkdir -p $(@D) && touch $@
 
-# Python files and shell scripts are linted if they are newer than release 0.3.0.
-NEW_FILES = git diff --name-only --no-renames --diff-filter=A $(word 3,$(RELEASES))
+# Python files and shell scripts are linted if they are newer than release 0.3.0. Its system tests
+# have since moved into folders.
+MOVED_TESTS = git ls-tree --name-only $(word 3,$(RELEASES)) tests/system/ | \
+	sed -n 's|^tests/system/test_|:!tests/system/*/test_|p'
+NEW_FILES = set -f; git diff --name-only --no-renames --diff-filter=A $(word 3,$(RELEASES)) -- \
+	$$($(MOVED_TESTS))
 RUFF := $(BUILD)/ruff/bin/ruff
 $(RUFF): # Debian 12 has no package
 	$(Q)/usr/bin/python3 -m venv $(BUILD)/ruff && $(BUILD)/ruff/bin/pip install -q ruff==0.17.8
 ruff: $(RUFF)
-	$(Q)files=$$($(NEW_FILES) -- '*.py') && $(RUFF) check --no-cache $$files && \
+	$(Q)files=$$($(NEW_FILES) '*.py') && $(RUFF) check --no-cache $$files && \
 	    $(RUFF) format --no-cache --diff $$files
 shellcheck:
 	$(Q)files=$$($(NEW_FILES)) && \

@@ -1,6 +1,6 @@
 """The Python examples of the README and of docs/guide/ run as they are printed.
 
-Tests only shorten their leases and intervals. tests/system/test_*_docs.py run the shell scripts.
+Tests only shorten their leases and intervals. tests/system/docs/ runs the shell scripts.
 test_guide_tabs.py runs the examples that come in three languages; some get faults and races here.
 """
 

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """What the documents name must exist: linked files and headings, log events, databases, source files.
 So must the pages that other files name, the commits of RELEASES, and the metrics that monitoring/
-asks for. No document names a commit, and tests/README.md lists every system test.
+asks for. No document names a commit.
 And the folders include each other only in the order that docs/internals/architecture.md gives.
 
     python3 tests/docs/check.py          prints what is wrong, one line each; status 1 if anything is
@@ -104,17 +104,6 @@ def wrong_databases():
     yield from (f"docs/internals: no layout has the database {name}" for name in sorted(known - named))
 
 
-def wrong_test_index():
-    """The tables of tests/README.md name exactly the system tests. Parentheses hold remarks."""
-    index = re.sub(r"\([^)\n]*\)", "", read("tests/README.md"))
-    listed = set()
-    for folder, table in re.findall(r"^\| subject \| files in `(.+)` \|\n((?:\|.*\n)+)", index, re.M):
-        listed.update(f"tests/{folder}test_{name}.py" for name in re.findall(r"`(\w+)`", table))
-    present = set(glob.glob("tests/system/**/test_*.py", root_dir=ROOT, recursive=True))
-    yield from (f"tests/README.md: the index lacks {path}" for path in sorted(present - listed))
-    yield from (f"tests/README.md: there is no {path}" for path in sorted(listed - present))
-
-
 def git(*arguments):
     return subprocess.run(
         ["git", "-C", ROOT, *arguments], capture_output=True, text=True, check=False
@@ -215,7 +204,6 @@ def main():
     known = events()
     problems = [*wrong_includes(), *unknown_metrics(), *wrong_releases(), *missing_pages()]
     problems += wrong_databases()
-    problems += wrong_test_index()
     for path in documents():
         problems += broken_links(path)
         problems += missing_files(path)

@@ -1,4 +1,4 @@
-# `promtool test rules` runs this (tests/system/test_monitoring.py): node a is well, and node b has
+# `promtool test rules` runs this (tests/system/monitoring/test_monitoring.py): node a is well, and node b has
 # everything that alerts are about. Node c was full only for a moment.
 rule_files: [../../monitoring/alerts.yml]
 evaluation_interval: 1m

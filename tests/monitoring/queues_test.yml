@@ -1,4 +1,4 @@
-# `promtool test rules` runs this (tests/system/test_monitoring.py): which queues are stalled, which
+# `promtool test rules` runs this (tests/system/monitoring/test_monitoring.py): which queues are stalled, which
 # hold dead letters, and which have a job that hangs or a key that is stuck.
 rule_files: [../../monitoring/alerts.yml]
 evaluation_interval: 1m

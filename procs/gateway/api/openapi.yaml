@@ -1,5 +1,5 @@
 # The OpenAPI document that /openapi.json serves. A new call needs one block under `paths`, and a
-# line under /transaction if it can be a part of one. tests/system/test_openapi.py compares this
+# line under /transaction if it can be a part of one. tests/system/api/test_openapi.py compares this
 # file with routes.c, the reference and earlier releases. What you add needs an `x-since`.
 #
 # The build converts it to JSON (packaging/openapi_json.c), and on the way:

@@ -2,7 +2,7 @@
  * changes of the value, outages, failed backups and killed runs.
  *
  * The files, the check of --keep and the pruning are real. The test plays the order of a run's
- * steps, which tests/system/test_archive.py covers. */
+ * steps, which tests/system/history/test_archive.py covers. */
 #include <criterion/criterion.h>
 #include <string.h>
 #include <sys/param.h>

@@ -12,7 +12,7 @@ from harness.client import expect, query
 from harness.subscriber import Stream, Subscriber
 from harness.wait import until
 
-MANUAL = pathlib.Path(__file__).parents[2] / "docs/reference/go.md"
+MANUAL = pathlib.Path(__file__).parents[3] / "docs/reference/go.md"
 NO_LIMIT = 2**63 - 1
 LIMITS = {
     "bytes_on_disk": 5000,
