@@ -6,7 +6,7 @@
 #include "base/clock.h"
 #include "ipc/transaction.h"
 #include "procs/worker/place.h"
-#include "shm/map/map_prefetch.h"
+#include "shm/records/map_prefetch.h"
 
 #define PREFETCH_KEYS_MAX 1024 /* a batch; more could push each other out of a small page cache */
 #define PREFETCH_NS (50 * NS_PER_MS)

@@ -3,7 +3,7 @@
  * Each fsync and fdatasync first waits for the milliseconds in INSI_TEST_SYNC_MS, however much
  * there is to write. Network volumes behave like that.
  *
- * Each read of a prefetch (shm/map/map_prefetch.h) waits for those in INSI_TEST_PREFETCH_MS.
+ * Each read of a prefetch (shm/records/map_prefetch.h) waits for those in INSI_TEST_PREFETCH_MS.
  */
 #include <stdlib.h>
 #include <sys/syscall.h>

@@ -3,7 +3,7 @@
 
 #include "procs/gateway/api/pipeline.h"
 #include "procs/gateway/request/phases.h"
-#include "shm/map/map_prefetch.h"
+#include "shm/records/map_prefetch.h"
 
 #define PREFETCH_QUERY_BYTES (4 * LIMIT_KEY_BYTES) /* an escaped key, and other parameters */
 

@@ -1,4 +1,4 @@
-/* prefetch.h - lets the disk read the pages of many reads together (shm/map/map_prefetch.h).
+/* prefetch.h - lets the disk read the pages of many reads together (shm/records/map_prefetch.h).
  *
  * If a read finds that a page of storage's map is missing, it asks the kernel for it, and starts
  * again in the loop's next turn. Meanwhile other requests are served, or ask for their own pages.

@@ -9,9 +9,9 @@
 
 #include "base/clock.h"
 #include "random_map.h"
-#include "shm/map/map_prefetch.h"
 #include "shm/map/map_write.h"
 #include "shm/records/keys.h"
+#include "shm/records/map_prefetch.h"
 #include "tests/unit/lib/filled.h"
 
 #define KEYS 6000

@@ -1,5 +1,5 @@
 /* map_prefetch.c - decides whether to prefetch, and reads the pages that map_pages.c finds. */
-#include "shm/map/map_prefetch.h"
+#include "shm/records/map_prefetch.h"
 
 #include <errno.h>
 #include <fcntl.h>
