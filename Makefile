@@ -146,9 +146,9 @@ SYS_GATEWAY := $(or $(LIB_H2O),$(call libs,libh2o-evloop)) $(call libs,libnghttp
 .DEFAULT_GOAL := all
 # The other targets. The Containerfile builds the programs without these files.
 PARTS := packaging/packaging.mk packaging/containers.mk tests/tests.mk clients/clients.mk \
-	tests/compatibility/compatibility.mk packaging/site/site.mk
+	tests/compatibility/compatibility.mk tests/bench/bench.mk packaging/site/site.mk
 
-.PHONY: all help help-all deps deps-build deps-more deps-check deps-fuzz deps-bench run clean FORCE
+.PHONY: all help help-all deps deps-build deps-more deps-check deps-fuzz run clean FORCE
 .DELETE_ON_ERROR:
 .SUFFIXES:
 
@@ -198,14 +198,12 @@ deps-check:
 	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CHECK),$(NEEDS_TEST))
 deps-fuzz:
 	$(call install_missing,$(DEPS_BUILD) $(DEPS_FUZZ))
-deps-bench:
-	$(call install_missing,$(DEPS_BUILD) $(DEPS_BENCH))
 
 # ---- compile and link -------------------------------------------------------------------------
 # A stamp is written anew when what it holds has changed, and only then: objects depend on the
 # flags, libraries and programs on the list of sources, so that a source that was deleted goes.
 SOURCES  := $(foreach folder,base ipc shm procs/* insid-supervisor insic tests,$(call src,$(folder)))
-RECIPES  := Makefile $(wildcard tests/tests.mk)
+RECIPES  := Makefile $(wildcard tests/tests.mk tests/bench/bench.mk)
 quoted = '$(subst ','\'',$(1))'
 stamp = @mkdir -p $(@D); echo $(quoted) | cmp -s - $@ || echo $(quoted) >$@
 $(BUILD)/needs.ok: Makefile

@@ -1,10 +1,9 @@
-# tests.mk - what `make test`, `make check` and `make bench` do (included by the top Makefile).
+# tests.mk - what `make test` and `make check` do (included by the top Makefile).
 
 .PHONY: test test-more test-long test-programs test-ahead unit units fakes sim sim-short core-pure \
 	system system-quick system-more system-long system-san test-upgrade releases wakeups nemesis \
 	soak check lint docs-check format format-check tidy cppcheck ruff shellcheck san \
-	san-ahead san-quick failures-are-found bench bench-cacheq \
-	bench-events bench-history bench-transactions bench-wakeups
+	san-ahead san-quick failures-are-found
 
 C_FILES := $(sort $(shell git ls-files '*.c' '*.h' 2>/dev/null || \
 	find . -name '*.[ch]' -not -path './build*'))
@@ -470,84 +469,3 @@ PLANTED_SRC := tests/fake/planted.c $(call src,tests/unit/lib)
 $(eval $(call program,$(PLANTED),$(PLANTED_SRC),$(LIB_BASE),$(SYS_TEST) $(SYS_BASE)))
 failures-are-found: $(PLANTED)
 	$(Q)$(SUITE) pytest $@ tests/test_suite.py
-
-# ---- measuring --------------------------------------------------------------------------------
-## make bench-cacheq  how fast cacheq applies the log, without links, and its memory (FOLDER=, on
-##                    tmpfs; ENTRIES=, ITEMS=)
-BENCH_CACHEQ := $(BUILD)/tests/bench-cacheq
-CACHEQ_BENCH := tests/bench/cacheq.c $(call without_main,$(CACHEQ_SRC))
-$(eval $(call program,$(BENCH_CACHEQ),$(CACHEQ_BENCH),$(OWN_STATE),$(SYS_STATE)))
-bench-cacheq: FOLDER ?= /dev/shm/insi-bench-cacheq
-bench-cacheq: ENTRIES ?= 1000000
-bench-cacheq: ITEMS ?= 10000000
-bench-cacheq: $(BENCH_CACHEQ)
-	$(Q)$(BENCH_CACHEQ) $(FOLDER) $(ENTRIES) $(ITEMS)
-
-## make bench         one node over plain HTTP, beside etcd and Redis (BENCH_ARGS=--help)
-bench: deps-bench
-	$(Q)$(MAKE) --no-print-directory all
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/bench.py $(BENCH_ARGS)
-
-## make bench-events  deliveries a second beside Redis and NATS, latency, memory (BENCH_ARGS=--help)
-BENCH_CLIENTS := $(addprefix $(BUILD)/tests/bench-,subscribers publishers)
-BENCH_CLIENT  := tests/bench/client.c tests/bench/wire.c
-bench_client = $(call program,$(BUILD)/tests/bench-$(1),tests/bench/$(1).c $(BENCH_CLIENT),$(LIB_BASE),$(SYS_BASE))
-$(eval $(call bench_client,subscribers))
-$(eval $(call bench_client,publishers))
-bench-events: deps-bench
-	$(Q)$(MAKE) --no-print-directory all $(BENCH_CLIENTS)
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/events.py $(BENCH_ARGS)
-
-## make bench-steady  latency at a fixed rate with millions of keys, beside etcd (BENCH_ARGS=--help)
-.PHONY: bench-steady
-bench-steady: all $(BENCH_CLIENTS)
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/steady.py $(BENCH_ARGS)
-
-## make bench-aged    writes on an aged node, beside a fresh one with its data (BENCH_ARGS=--help)
-.PHONY: bench-aged
-bench-aged: all
-	$(Q)INSI_BUILD=$(abspath $(or $(INSI_BUILD),$(BUILD))) /usr/bin/python3 tests/bench/aged.py \
-	    $(BENCH_ARGS)
-
-## make bench-scale   one and ten million keys, warm and cold, beside etcd and NATS (BENCH_ARGS=--help)
-## make bench-crash   only its worst start of INSI after kill -9, with ten million keys
-.PHONY: bench-scale bench-crash
-bench-crash: SCALE_ARGS := --systems insi --keys 10000000 --seconds 0
-bench-scale bench-crash: all $(BENCH_CLIENTS)
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/scale.py $(SCALE_ARGS) $(BENCH_ARGS)
-
-## make bench-transactions  what transactions cost next to plain writes (BENCH_ARGS=--help)
-bench-transactions: deps-bench
-	$(Q)$(MAKE) --no-print-directory all
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/transactions.py $(BENCH_ARGS)
-
-## make bench-jobs    listing, removing and purging a million jobs; many keys (BENCH_ARGS=--help)
-.PHONY: bench-jobs
-bench-jobs: deps-bench
-	$(Q)$(MAKE) --no-print-directory all
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/jobs.py $(BENCH_ARGS)
-
-## make bench-work    what a job costs insic work, with a command and a route (BENCH_ARGS=--help)
-.PHONY: bench-work
-bench-work: all $(BUILD)/nginx
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/work.py $(BENCH_ARGS)
-
-## make bench-test    the time of insic test, and of empty data for the next test (BENCH_ARGS=--help)
-.PHONY: bench-test
-bench-test: all
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/node_for_tests.py $(BENCH_ARGS)
-
-## make bench-archive  writes with and without an archiver, and the time of a restore (BENCH_ARGS=--help)
-.PHONY: bench-archive
-bench-archive: deps-bench
-	$(Q)$(MAKE) --no-print-directory all
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/archive.py $(BENCH_ARGS)
-
-## make bench-history  writes with and without a history, and the speed of a rescue (BENCH_ARGS=--help)
-bench-history: deps-bench
-	$(Q)$(MAKE) --no-print-directory all
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/history.py $(BENCH_ARGS)
-
-## make bench-wakeups  how many threads a SET and a GET wake in each process (BENCH_ARGS=--help)
-bench-wakeups: all
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/wakeups.py $(BENCH_ARGS)

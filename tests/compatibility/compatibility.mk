@@ -58,37 +58,6 @@ released-conformance: all released-programs
 	    $(PYTEST_ARGS)
 
 # Today's suite, without the tests that released-conformance runs in the same form.
-.PHONY: changed-conformance bench-faults bench-faults-released
+.PHONY: changed-conformance
 changed-conformance: $(RELEASED)/Makefile
 	+$(Q)INSI_TEST_CHANGED_SINCE=$(RELEASED) $(submake) conformance
-
-## make released-build  the last release, optimized, with today's bench programs on its libraries.
-##                    Benchmarks add it to their turns with BENCH_ARGS='--against build/released/build'
-.PHONY: released-build
-released-build:
-	$(Q)rm -rf $(BUILD)/released && mkdir -p $(BUILD)/released
-	$(Q)git archive $(lastword $(RELEASES)) | tar -x -C $(BUILD)/released
-	$(Q)cp -r tests/bench/clients tests/bench/rivals $(BUILD)/released/tests/bench
-	+$(Q)$(submake) -C $(BUILD)/released BUILD=build all programs-clients bench-rivals
-
-## make bench-faults  prints each pause of make test-faults (PYTEST_ARGS=);
-##                    bench-faults-released does so with the libraries and insic of the last release
-MEASURE_FAULTS = INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 -m pytest -q -p no:cacheprovider \
-	--tb=no -rN tests/clients/faults $(PYTEST_ARGS)
-bench-faults: all $(FAULT_PROGRAMS)
-	$(Q)$(CHOSEN_PROGRAMS) $(MEASURE_FAULTS)
-# Today's Go driver does not compile with that library. Status 1 means that some programs failed.
-bench-faults-released: private CLIENTS_BIN := $(RELEASED)/bench
-bench-faults-released: all releases $(FAULT_PROGRAMS) $(RELEASED)/Makefile
-	$(Q)rm -rf $(CLIENTS_BIN) && cp -r $(CLIENTS)/bin $(CLIENTS_BIN)
-	$(Q)ln -sfn $(CURDIR)/clients/js/node_modules $(RELEASED)/clients/js/node_modules
-	$(Q)$(JS_TOOLS)/tsc -p $(RELEASED)/clients/js/tsconfig.build.json
-	$(Q)cp $(JS_DRIVER) $(RELEASED)/clients/js
-	$(call launcher,driver-js,node $(RELEASED)/clients/js/driver.mjs)
-	$(Q)$(GO_ENV) go mod edit -C $(RELEASED)/tests/clients/drivers/go \
-	    -replace insi.internal/insi=$(RELEASED)/clients/go \
-	    -replace insi.internal/insi/otelinsi=$(RELEASED)/clients/go/otelinsi
-	$(call go_build,$(RELEASED)/tests/clients/drivers/go,driver-go)
-	$(Q)$(CHOSEN_PROGRAMS) INSI_TEST_CLIENTS=$(CLIENTS_BIN) PYTHONPATH=$(RELEASED)/clients/python/src \
-	    INSI_TEST_INSIC=$(abspath $(lastword $(RELEASE_BUILDS)))/bin/insic \
-	    INSI_TEST_NO_ADAPTERS=js $(MEASURE_FAULTS) || [ $$? = 1 ]
