@@ -466,7 +466,8 @@ bool replica_load(struct replica *replica, struct wal_state *state)
         replica_give_up(replica, error);
     if (replica->marks.has[MARK_RESTORING])
         replica_refuse_unfinished_restore(process);
-    (void)marks_remove(&process->paths, MARK_RECOVERY_WANTED); /* it counts for one start */
+    /* The mark is valid for one start only. */
+    (void)marks_remove(&process->paths, MARK_RECOVERY_WANTED);
     if ((replica->marks.has[MARK_RECOVERY_WANTED] && process->found_anew) ||
         replica->marks.has[MARK_SEALED])
         replica_recover(replica);

@@ -115,7 +115,7 @@ static void replica_make_joining(struct replica *replica, bool has_log)
 static void replica_restart(void *arg)
 {
     struct replica *replica = arg;
-    process_exit(replica->process, 1); /* the supervisor restarts it */
+    process_exit(replica->process, 1); /* the supervisor restarts this process */
 }
 
 static void replica_make_survivors(struct replica *replica, bool has_log)

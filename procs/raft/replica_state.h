@@ -55,7 +55,7 @@
 #include "procs/raft/workers/worker_streams.h"
 
 #define REPLICA_LOAD_NS 1000000000ull  /* delay between a worker's attempts to load a snapshot */
-#define REPLICA_LACK_NS 60000000000ull /* between two log lines about a missing snapshot */
+#define REPLICA_LACK_NS 60000000000ull /* interval between two log lines about a missing snapshot */
 
 struct replica {
     struct process *process;
@@ -101,7 +101,7 @@ struct replica {
     struct loop_timer timer;
     struct peer_append received;    /* the APPEND that this step handles */
     const struct members *changing; /* the details for the entry of this change; NULL: as before */
-    struct buf scratch;             /* for the payload of a config entry, or a worker's entry */
+    struct buf scratch;             /* holds the payload of a config entry, or a worker's entry */
     struct board_lease lease;       /* as it is on the board */
     uint64_t config_index;
     uint64_t write;       /* the last one queued */
@@ -130,9 +130,10 @@ struct replica {
 
     /* replica_copies.c */
     struct {
-        struct peer_log log;               /* as this process reports it */
-        struct wal_entry_id waiting_start; /* of a second process of this member, by RIVAL */
-        bool keeps_end_deleted;            /* so that an accepted loss survives a restart */
+        struct peer_log log; /* as this process reports it */
+        /* The start of a second process of this member, as RIVAL reported it. */
+        struct wal_entry_id waiting_start;
+        bool keeps_end_deleted; /* so that an accepted loss survives a restart */
         struct records records;
         struct abstention abstention;
         struct log_limit log_limit; /* throttles log lines about a conflict */
@@ -141,7 +142,7 @@ struct replica {
     /* replica_damage.c: the log and the maps as they were at the start */
     struct replica_maps {
         uint8_t lineage[RAFT_LINEAGE_BYTES];
-        uint64_t last_index; /* of the log */
+        uint64_t last_index; /* last index of the log */
         unsigned awaited;    /* workers that have not reported yet, as PROC_WORKER_BIT */
         bool may_be_old;     /* the log has the mark MARK_OLD_MAPS, so maps prove nothing */
     } maps;
@@ -153,7 +154,7 @@ struct replica {
     /* replica_conflict.c */
     struct replica_conflict {
         uint64_t leader, term; /* RAFT_NONE: there is no conflict */
-        uint64_t deadline_ns;  /* for the report to that leader */
+        uint64_t deadline_ns;  /* deadline for the report to that leader */
         bool is_sent;
         struct loop_timer timer;
     } conflict;
@@ -174,7 +175,7 @@ struct replica {
     /* replica_snapshots.c */
     uint64_t installing; /* index of the snapshot that the log is being reset to; 0: none */
     struct loop_timer load_timer;
-    uint64_t stranded_since_ns;      /* see replica_retry_snapshots; 0: it is not */
+    uint64_t stranded_since_ns;      /* see replica_retry_snapshots; 0: not stranded */
     struct log_limit lack_log_limit; /* throttles log lines about a missing snapshot */
     char load_path[PATH_JOIN_BYTES]; /* the file that a worker has to load */
 };
@@ -200,7 +201,7 @@ void replica_activate(struct replica *replica);
 void replica_on_turn_end(void *arg);
 void replica_on_stop_timer(void *arg);
 void replica_on_trim_timer(void *arg);
-void replica_finish_work(struct replica *replica); /* then ends the process */
+void replica_finish_work(struct replica *replica); /* finishes the work, then ends the process */
 /* A proposal of a gateway, here or on another node. Call this only while this node leads, or when
  * it has to refuse the proposal because it is stopping. */
 void replica_take_proposal(struct replica *replica, const struct proposal_origin *origin,
@@ -222,8 +223,9 @@ void replica_on_tick_timer(void *arg); /* once a second, while the group has oth
 /* ---- replica_copies.c ---- */
 
 void replica_note_start(struct replica *replica, const struct wal_state *state); /* once loaded */
-void replica_end_accepted_loss(struct replica *replica); /* in every turn: if it has caught up */
-void replica_report_log(struct replica *replica);        /* in every turn, for new connections */
+/* In every turn; acts once this node has caught up. */
+void replica_end_accepted_loss(struct replica *replica);
+void replica_report_log(struct replica *replica); /* in every turn, for new connections */
 /* Ends the process, or reports a conflict. */
 void replica_on_called_outdated(struct replica *replica, const struct peer *peer);
 bool replica_abstains(const struct replica *replica, const struct raft_message *message);
@@ -235,8 +237,8 @@ void replica_renew_members(struct replica *replica); /* at the leader, once a se
 
 void replica_hook_snapshots(struct replica *replica, struct snapshots_hooks *hooks);
 void replica_consider_snapshot(struct replica *replica); /* at the end of a turn */
-struct disk_needs replica_snapshot_needs(void *arg);     /* for cluster_space.h */
-bool replica_free_space(void *arg);                      /* for the same */
+struct disk_needs replica_snapshot_needs(void *arg);     /* a hook of cluster_space.h */
+bool replica_free_space(void *arg);                      /* a hook of cluster_space.h */
 void replica_open_history(struct replica *replica);      /* after log and snapshots */
 bool replica_on_worker_lacks(void *arg, enum proc worker, uint64_t applied_index,
                              struct msg_snapshot_load *load);
@@ -300,6 +302,6 @@ void replica_count_leader(struct replica *replica, const struct raft_update *upd
 void replica_show_metrics_soon(struct replica *replica);
 void replica_on_metrics_timer(void *arg);
 uint64_t replica_data_bytes(const struct replica *replica);    /* the workers' total; 0: unknown */
-void replica_read_figures(void *arg, struct msg_figures *out); /* for figures.h */
+void replica_read_figures(void *arg, struct msg_figures *out); /* a hook of figures.h */
 
 #endif

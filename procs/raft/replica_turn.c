@@ -11,8 +11,9 @@
 
 #define REPLICA_TRIM_BYTES (1u << 20)
 #define REPLICA_TRIM_QUIET_NS NS_PER_S
-#define REPLICA_STOP_POLL_NS NS_PER_MS      /* interval between two checks for unsent messages */
-#define REPLICA_STOP_WAIT_NS (NS_PER_S / 2) /* for workers that do not apply */
+#define REPLICA_STOP_POLL_NS NS_PER_MS /* interval between two checks for unsent messages */
+/* How long a stop waits for workers that do not apply. */
+#define REPLICA_STOP_WAIT_NS (NS_PER_S / 2)
 
 /* ---- proposals ---- */
 
@@ -261,7 +262,7 @@ static _Noreturn void replica_discard_log(struct replica *replica)
         replica_give_up(replica, error);
     LOG_WARN("node_begins_anew", LOG_U64("raft_id", replica->group.raft_id),
              LOG_U64("last_index", raft_last_index(replica->raft)));
-    process_exit(replica->process, 1); /* the supervisor restarts it */
+    process_exit(replica->process, 1); /* the supervisor restarts this process */
 }
 
 static void replica_report_space(struct replica *replica)

@@ -187,7 +187,7 @@ static void admin_changes_begin_transfer(struct admin_changes *changes, struct a
     change->target = member->id;
     if (group_is_active(changes->options.group, member->id) && member->voter &&
         !hooks->can_take_over(hooks->arg, member->id))
-        return; /* it started only a moment ago: wait */
+        return; /* the member started only a moment ago: wait */
     if (!admin_changes_is_refused(changes, change, hooks->transfer(hooks->arg, member->id)))
         change->stage = ADMIN_CHANGE_HANDING_OVER;
 }

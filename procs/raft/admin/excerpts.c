@@ -12,7 +12,7 @@
 
 #define EXCERPTS_BYTES (1u << 20)
 #define EXCERPTS_WANTED_NS (60 * NS_PER_S)
-#define EXCERPTS_PAUSE_TIMES 3 /* as long as the read */
+#define EXCERPTS_PAUSE_TIMES 3 /* the pause after a read, in multiples of the read's duration */
 #define EXCERPTS_PAUSE_MAX_NS (100 * NS_PER_MS)
 
 struct excerpt {

@@ -21,7 +21,7 @@ struct excerpts {
 
     struct request_origin origin; /* this and the next: the request that waits */
     struct msg_log_ask ask;
-    struct loop_timer read_timer; /* runs while it waits */
+    struct loop_timer read_timer; /* runs while the request waits */
     uint64_t pause_end_ns;
     uint64_t wanted_index;          /* the log should keep the entries from here on; 0: none */
     struct loop_timer wanted_timer; /* forgets an archiver that has stopped asking */

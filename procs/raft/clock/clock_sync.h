@@ -7,7 +7,8 @@
  *      drift but do not jump. The exception is a virtual machine that is paused, here or at the
  *      leader: its clock stands still. An answer that proves this makes all earlier answers void.
  *   2. The time on the board moves forward at once, and back by at most CLOCK_SYNC_BACK_MS per
- *      answer. Readers never see it run backwards (shm/pages/board.h): it stands still for that long.
+ *      answer. Readers never see it run backwards (shm/pages/board.h): it stands still for that
+ *      long.
  *   3. An answer moves that time only as far as the answer proves it wrong. After a change of
  *      leaders, the only answer may have been on its way for long, and the time on the board is
  *      better.

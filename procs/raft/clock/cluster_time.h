@@ -34,10 +34,10 @@ struct cluster_time {
     struct node_clock clock;
     struct cluster_date date;
     struct clock_memory memory;
-    struct loop_timer timer; /* for the next request */
+    struct loop_timer timer; /* triggers the next request */
     uint64_t ask_ms;         /* the current pause between requests */
     uint64_t check_ns;       /* when to check the wall clock next */
-    uint64_t stopped_ms;     /* see cluster_time_stop; 0: it runs */
+    uint64_t stopped_ms;     /* see cluster_time_stop; 0: cluster time runs */
 };
 
 void cluster_time_init(struct cluster_time *time, const struct group *group, struct board *board);

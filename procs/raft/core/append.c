@@ -259,7 +259,7 @@ int raft_append_on_reply(struct raft *raft, const struct raft_message *message)
         return 0;
     if (message->append_reply.match > raft->log.last_index ||
         message->append_reply.round > raft->round || message->append_reply.sent_ns > raft->now_ns)
-        return E_INVALID; /* it names an index that was never sent */
+        return E_INVALID; /* the reply names an index that was never sent */
     peer->heard_ns = raft->now_ns;
     raft_peer_time_end(raft, peer, message->append_reply.round, message->append_reply.sent_ns);
     if (message->append_reply.round > peer->acked_round) {

@@ -125,7 +125,7 @@ static void raft_change_leave(struct raft *raft)
 {
     if (raft->announced_index < raft_conf(raft)->index || raft->transfer.to != RAFT_NONE)
         return;
-    if (raft->hand_over_after_ns > raft->now_ns || /* it has tried without success */
+    if (raft->hand_over_after_ns > raft->now_ns || /* a handover was tried without success */
         raft_transfer_begin(raft, RAFT_NONE) != RAFT_TAKEN)
         raft_role_follow(raft, raft->term, RAFT_NONE);
 }

@@ -40,7 +40,7 @@
 #include "base/limits.h"
 
 #define RAFT_NONE 0ull                /* no node, no vote, no index, no write */
-#define RAFT_LEASE_FOREVER UINT64_MAX /* for a group of one voter: nobody else can lead */
+#define RAFT_LEASE_FOREVER UINT64_MAX /* the lease of a sole voter: nobody else can lead */
 #define RAFT_NEVER UINT64_MAX         /* next_deadline_ns: no TIME event is needed */
 #define RAFT_MEMBERS_MAX LIMIT_NODES
 #define RAFT_READS_MAX 4096 /* open read-index requests; more are refused */
@@ -89,7 +89,7 @@ struct raft_options {
 
     /* The state on the disk. */
     uint64_t term, vote;
-    uint64_t base_index, base_term; /* the log begins after it: 0, 0 or a snapshot's */
+    uint64_t base_index, base_term; /* the log begins after this entry: 0, 0 or a snapshot's */
     uint64_t snapshot_index;        /* index of the newest snapshot, at or above base_index */
     /* At base_index. To bootstrap: this node as the only voter, on an empty log. To join: count
      * 0. */
@@ -310,7 +310,8 @@ struct raft_update {
     enum raft_transfer_result transfer;
     bool may_stop;       /* after STOP: the core has nothing left to do */
     bool config_changed; /* another config is in effect, or the same one is now committed */
-    const struct raft_config *config; /* in effect: the newest in the log, committed or not (M2) */
+    /* The config in effect: the newest in the log, committed or not (M2). */
+    const struct raft_config *config;
     uint64_t config_index;
     bool config_committed;
     const uint64_t *snapshot_peers; /* send them the newest snapshot, then report SNAPSHOT_SENT */
@@ -347,7 +348,7 @@ int raft_step(struct raft *raft, const struct raft_event *event, struct raft_upd
 
 /* Queries between steps. */
 uint64_t raft_term_at(const struct raft *raft, uint64_t index); /* 0: not in the log */
-uint64_t raft_base_index(const struct raft *raft);              /* the log begins after it */
+uint64_t raft_base_index(const struct raft *raft); /* the log begins after this index */
 uint64_t raft_last_index(const struct raft *raft);
 uint64_t raft_durable_index(const struct raft *raft);
 /* The last entry that is known to be committed: from a leader, a snapshot, or raft_load_applied. */

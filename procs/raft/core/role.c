@@ -56,7 +56,7 @@ void raft_role_follow(struct raft *raft, uint64_t term, uint64_t leader)
     raft->leader = leader;
     if (led)
         raft_role_restart_timer(raft);
-    else if (stood) /* for an old term, and the new one has no known leader */
+    else if (stood) /* this node stood in an old term, and the new one has no known leader */
         raft_role_retry_soon(raft);
 }
 
@@ -72,7 +72,8 @@ void raft_role_pre_candidate(struct raft *raft)
 void raft_role_candidate(struct raft *raft)
 {
     CHECK(raft->role != RAFT_LEADER);
-    raft->elections_lost += raft->stands; /* it lost the last one, or it would not stand again */
+    /* This node lost the last election, or it would not stand again. */
+    raft->elections_lost += raft->stands;
     raft->stands = true;
     raft->role = RAFT_CANDIDATE;
     raft->leader = RAFT_NONE;

@@ -78,11 +78,11 @@ struct raft_read_request { /* a read-index request that waits */
     uint64_t index;    /* at the leader: the commit index when its round began; 0: no round yet */
     uint64_t round;    /* at the leader: answers to this or a later round confirm it */
     uint64_t nonce;    /* at a follower: identifies its first READ; 0: not sent yet */
-    uint64_t until_ns; /* then it is refused */
+    uint64_t until_ns; /* when the request is refused */
 };
 
 struct raft {
-    struct raft_options options; /* with defaults filled in */
+    struct raft_options options; /* the options, with defaults filled in */
     uint64_t self;
     struct rng rng;
     uint64_t now_ns;            /* time of this step */
@@ -123,7 +123,7 @@ struct raft {
     uint64_t conf_changes; /* how often another config came into effect */
 
     uint64_t election_deadline_ns;
-    bool stands;             /* it has stood for election since it last knew a leader ... */
+    bool stands;             /* this node has stood for election since it last knew a leader ... */
     uint32_t elections_lost; /* ... and has lost this many elections before that one */
     uint64_t grace_until_ns; /* after a restart: no votes until then */
     struct {                 /* promise to a leader: no vote for another node before until_ns */
@@ -174,7 +174,7 @@ struct raft {
 };
 
 /* ---- conf.c: members ---- */
-const struct raft_conf *raft_conf(const struct raft *raft); /* in effect */
+const struct raft_conf *raft_conf(const struct raft *raft); /* the config in effect */
 bool raft_conf_is_committed(const struct raft *raft);
 const struct raft_member *raft_conf_find(const struct raft_config *config, uint64_t id);
 bool raft_conf_is_voter(const struct raft *raft, uint64_t id);

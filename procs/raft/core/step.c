@@ -84,7 +84,7 @@ void raft_load(struct raft *raft, uint64_t index, const struct raft_entry *entry
 {
     CHECK(!raft->started && entry->term <= raft->term);
     if (index <= raft->log.base_index)
-        return; /* the snapshot covers it */
+        return; /* the snapshot covers this entry */
     CHECK(index <= raft->log.last_index + 1);
     raft_log_truncate(&raft->log, index);
     raft_conf_truncate(raft, index);

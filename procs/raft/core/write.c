@@ -18,7 +18,7 @@
 
 #define WRITES_CAPACITY_MIN 64
 #define WRITE_LARGE_BYTES (1u << 20)
-#define WRITE_NS_PER_BYTE 40 /* for large writes: 25 MB/s */
+#define WRITE_NS_PER_BYTE 40 /* time allowed for large writes: 25 MB/s */
 
 /* The number of this step's write. */
 static uint64_t raft_write_number(const struct raft *raft)

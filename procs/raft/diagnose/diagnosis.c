@@ -19,7 +19,7 @@
 
 static const struct diagnosis_text {
     const char *title, *meaning;
-    const char *section; /* of the runbook; NULL: none */
+    const char *section; /* the section of the runbook; NULL: none */
 } diagnosis_texts[SITUATIONS] = {
     [SITUATION_UNREADABLE] = {"files cannot be read",
                               "Run this command as root, or as the node's user. If you did, "
@@ -106,7 +106,7 @@ static const struct diagnosis_text {
 /* The first row that fits counts. */
 static const struct diagnosis_choice {
     enum choice choice;
-    unsigned node_count; /* in the configuration; 0: any */
+    unsigned node_count; /* nodes in the configuration; 0: any */
     const char *effect, *loss;
 } diagnosis_choices[] = {
     {CHOICE_ACCEPT_LOSS, 1, "Continue with this log.",
@@ -294,7 +294,7 @@ static void diagnosis_write_word(struct buf *out, const char *word)
 {
     for (; *word; word++) {
         if (!isalnum((unsigned char)*word) && !strchr("/._-", *word))
-            buf_append_byte(out, '\\'); /* for a shell */
+            buf_append_byte(out, '\\'); /* escape it for a shell */
         buf_append_byte(out, (uint8_t)*word);
     }
 }

@@ -107,7 +107,7 @@ static void inspection_note_levels(const struct wal_span *span, uint64_t *newer)
     for (size_t i = 0; i < span->count; i++) {
         const struct wal_entry *entry = &span->entries[i];
         uint64_t stamp_ms;
-        if (entry->index <= *newer) /* it was overridden */
+        if (entry->index <= *newer) /* the newer entry was overridden */
             *newer = 0;
         if (*newer == 0 && entry->kind == WAL_COMMAND &&
             entry_stamp(entry->payload, &stamp_ms) == E_VERSION)

@@ -14,9 +14,10 @@
 
 enum inspection_node {
     INSPECTION_STOPPED,
-    INSPECTION_RUNS,       /* and has its log open, which is then not read */
-    INSPECTION_WAITS,      /* for its raft process to start, or to rejoin */
-    INSPECTION_RUNS_UNSEEN /* in another container, or with another release: its board is unknown */
+    INSPECTION_RUNS,  /* the node has its log open, which is then not read */
+    INSPECTION_WAITS, /* the node waits for its raft process to start, or to rejoin */
+    /* The node runs in another container, or with another release: its board is unknown. */
+    INSPECTION_RUNS_UNSEEN
 };
 
 struct inspection {
@@ -28,10 +29,10 @@ struct inspection {
     bool has_log_range;           /* its indexes are known, too */
     bool is_covered;              /* a start cuts off damage that a snapshot covers */
     size_t snapshot_count, damaged_snapshot_count;
-    uint64_t snapshot_index, snapshot_ms; /* of the newest one; its wall time */
-    uint64_t map_bytes;                   /* on the disk */
+    uint64_t snapshot_index, snapshot_ms; /* index and wall time of the newest snapshot */
+    uint64_t map_bytes;                   /* size of the maps on the disk */
     uint64_t rescue_before;               /* the point of a rescue node */
-    uint64_t history_index;               /* of the history's oldest whole snapshot; 0: none */
+    uint64_t history_index; /* index of the history's oldest whole snapshot; 0: none */
 };
 
 /* Blocks while it reads the log. Logs nothing. */

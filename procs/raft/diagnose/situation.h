@@ -27,10 +27,10 @@ enum situation {
     SITUATION_NEW_LOG,   /* a start puts another log in place, so the present one means nothing */
     SITUATION_SEALED,    /* --found-anew was interrupted */
     SITUATION_CONFLICT,
-    SITUATION_HALTED, /* for a second damage within a day */
+    SITUATION_HALTED, /* the node has halted for a second damage within a day */
     SITUATION_OUTDATED,
     SITUATION_LOST_END,
-    SITUATION_REJOINING, /* it has a new raft id, and no mark of a loss */
+    SITUATION_REJOINING, /* the node has a new raft id, and no mark of a loss */
     SITUATION_FOREIGN,
     SITUATION_NEWER,
     SITUATION_DAMAGED,
@@ -39,8 +39,8 @@ enum situation {
     SITUATION_REMOVED,
     SITUATION_OTHER_CLUSTER,
     SITUATION_RESTORING,  /* --restore or --rescue was interrupted */
-    SITUATION_ONLY_MAPS,  /* the log is missing, so they may be the last copy */
-    SITUATION_UNWRITABLE, /* in place of any later one, and of SITUATION_NEW_LOG */
+    SITUATION_ONLY_MAPS,  /* the log is missing, so the maps may be the last copy */
+    SITUATION_UNWRITABLE, /* replaces any later situation, and SITUATION_NEW_LOG */
     SITUATION_EMPTY,
     SITUATION_LOSS_ACCEPTED,
     SITUATION_RESCUE,
@@ -52,7 +52,7 @@ enum situation {
 enum situation_log {
     SITUATION_LOG_NONE,
     SITUATION_LOG_USABLE, /* intact, or a snapshot covers the damage */
-    SITUATION_LOG_SHORT,  /* it opens, but ends before its record says */
+    SITUATION_LOG_SHORT,  /* the log opens, but ends before its record says */
     SITUATION_LOG_DAMAGED,
     SITUATION_LOG_FOREIGN, /* a file belongs to another node or cluster */
     SITUATION_LOG_NEWER,   /* a later release has written it */
@@ -61,27 +61,27 @@ enum situation_log {
 #define SITUATION_LOGS (SITUATION_LOG_UNREADABLE + 1)
 
 struct situation_facts {
-    enum choice unfinished; /* of an interrupted --resolve */
+    enum choice unfinished; /* the choice of an interrupted --resolve */
     enum situation_log log;
-    bool has_files;            /* that start-empty would move */
-    bool has_maps;             /* on the disk */
-    bool misses_log;           /* it has had one, and has not joined a cluster since */
-    bool is_unwritable;        /* one of the node's folders */
-    bool has_new_log;          /* a discard, a rejoin or a recovery has one step left */
-    bool is_sealed;            /* log/sealed */
-    bool is_halted;            /* log/halted */
-    bool is_conflict;          /* its text names one */
-    bool is_lost;              /* log/lost or log/copy */
-    bool is_outdated;          /* the text of the first says so, or it is the second */
-    bool was_alone;            /* that text also says that the log has no other voter */
-    bool has_unlisted_peer;    /* a mark proves a peer, but the configuration has one node */
-    bool has_next;             /* log/next/ */
-    bool lacks_snapshot;       /* none reaches the start of the log, and no peer can send one */
-    bool is_replaced;          /* replaced-by */
-    bool is_restoring;         /* restoring */
-    bool accepts_loss;         /* end-of-log without log-end */
-    bool has_founded_anew;     /* found-anew-used */
-    bool has_found_mark;       /* found_once.h, on a node without a cluster */
+    bool has_files;         /* there are files that start-empty would move */
+    bool has_maps;          /* there are maps on the disk */
+    bool misses_log;        /* the node has had a log, and has not joined a cluster since */
+    bool is_unwritable;     /* one of the node's folders */
+    bool has_new_log;       /* a discard, a rejoin or a recovery has one step left */
+    bool is_sealed;         /* log/sealed */
+    bool is_halted;         /* log/halted */
+    bool is_conflict;       /* the text of log/halted names a conflict */
+    bool is_lost;           /* log/lost or log/copy */
+    bool is_outdated;       /* the text of log/lost says so, or the mark is log/copy */
+    bool was_alone;         /* that text also says that the log has no other voter */
+    bool has_unlisted_peer; /* a mark proves a peer, but the configuration has one node */
+    bool has_next;          /* log/next/ */
+    bool lacks_snapshot;    /* no snapshot reaches the start of the log, and no peer can send one */
+    bool is_replaced;       /* replaced-by */
+    bool is_restoring;      /* restoring */
+    bool accepts_loss;      /* end-of-log without log-end */
+    bool has_founded_anew;  /* found-anew-used */
+    bool has_found_mark;    /* found_once.h, on a node without a cluster */
     bool has_other_root_scope; /* root-scope differs from rootPrefix */
     bool is_rescue;            /* log/rescue */
     /* Only a running node knows these, from its peers. */

@@ -54,16 +54,16 @@ struct history {
     struct helper *helper; /* NULL: there has been nothing to do */
     struct history_job job;
     bool is_running;
-    enum history_drop wanted_drop; /* for the next job */
-    enum history_drop logged_drop; /* since the history last had a snapshot */
-    bool takes_space;              /* or it may, because no job has ended yet */
+    enum history_drop wanted_drop; /* the drop that the next job has to do */
+    enum history_drop logged_drop; /* the last drop logged since the history had a snapshot */
+    bool takes_space;              /* the history takes disk space, or may: no job has ended yet */
     bool frees_space;              /* the running job was asked to */
     bool is_wait_logged;
-    bool is_short; /* it lacks a part of max_age_ms, and not merely because it is young */
+    bool is_short; /* the history lacks a part of max_age_ms, and not merely because it is young */
     struct log_limit short_log_limit;
     bool wants_whole;         /* the next job keeps the newest snapshot whole */
-    bool awaits_replacement;  /* of a damaged snapshot */
-    uint64_t set_aside_count; /* of the snapshots, as far as the history has acted on it */
+    bool awaits_replacement;  /* a damaged snapshot is not replaced yet */
+    uint64_t set_aside_count; /* snapshots set aside, as far as the history has acted on them */
     int link_cause;           /* errno of history_on_install */
     uint64_t oldest_ms;       /* the stamp of the oldest whole snapshot; 0: none */
     uint64_t resume_ns;       /* after a drop, a new history waits until then */

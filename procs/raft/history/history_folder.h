@@ -12,7 +12,7 @@
 #include "base/backup/backup.h"
 #include "procs/raft/snapshots/snapshot_manifest.h"
 
-#define HISTORY_FOLDER "history" /* in the log's folder */
+#define HISTORY_FOLDER "history" /* a subfolder of the log's folder */
 /* A snapshot's files have the numbers of backup_file_name. */
 #define HISTORY_MANIFEST 0
 #define HISTORY_WHOLE ((1u << BACKUP_FILES) - 1)

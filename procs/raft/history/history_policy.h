@@ -12,16 +12,16 @@
 
 struct history_facts {
     uint64_t max_age_ms, max_bytes; /* the settings */
-    uint64_t bytes;                 /* of the folder */
-    uint64_t free_bytes;            /* of the disk */
+    uint64_t bytes;                 /* size of the history's folder */
+    uint64_t free_bytes;            /* free space on the disk */
     uint64_t reserve_bytes;         /* disk_guard_reserve */
     uint64_t snapshot_bytes;        /* the size of a snapshot of the node */
     uint64_t needed_bytes;          /* what else the guard keeps free (disk_needs.next_bytes) */
     unsigned whole_count;
     /* The ages are 0 while cluster time is unknown. */
-    uint64_t second_age_ms; /* of the whole snapshot after the oldest */
-    uint64_t newest_age_ms; /* of the newest whole one */
-    uint64_t log_bytes;     /* since the newest whole one */
+    uint64_t second_age_ms; /* age of the whole snapshot after the oldest */
+    uint64_t newest_age_ms; /* age of the newest whole snapshot */
+    uint64_t log_bytes;     /* log written since the newest whole snapshot */
     bool has_candidate;     /* the node's newest snapshot is newer than that */
     uint64_t candidate_age_ms;
 };

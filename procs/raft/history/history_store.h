@@ -19,7 +19,7 @@
 struct history_live {                /* the node's own snapshots */
     uint64_t indexes[SNAPSHOT_KEEP]; /* ascending */
     unsigned count;
-    uint64_t stamp_ms;   /* of the newest */
+    uint64_t stamp_ms;   /* stamp of the newest snapshot */
     bool follows_damage; /* so the newest is kept whole */
 };
 
@@ -35,7 +35,8 @@ struct history_store {
     uint64_t bytes, log_bytes;
     uint64_t oldest_ms, second_ms, newest_ms; /* stamps of whole snapshots */
     bool is_current;                          /* all of these, as long as the next three are */
-    uint64_t first_sequence, last_sequence, newest_index; /* of the node's own files */
+    /* The range of the node's own segments, and its newest snapshot. */
+    uint64_t first_sequence, last_sequence, newest_index;
 };
 
 void history_store_init(struct history_store *store, const struct node_paths *paths);

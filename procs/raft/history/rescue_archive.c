@@ -102,7 +102,7 @@ static int source_choose_backup(struct rescue_archive *source, const struct resc
 /* The entries of a log file that the backup must contain. */
 struct source_past {
     uint64_t last_index;
-    uint64_t stamp_ms, date_ms; /* of the newest */
+    uint64_t stamp_ms, date_ms; /* stamp and date of the newest entry */
 };
 
 static int source_note_past(void *arg, const struct archive_head *head,

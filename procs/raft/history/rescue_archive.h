@@ -13,18 +13,18 @@ struct rescue_archive { /* zeroed before first use */
     uint64_t before;       /* the point */
     struct snapshot base;  /* the manifest of the newest intact backup before it */
     int fd;                /* that backup, at the first worker's file */
-    uint64_t log_bytes;    /* of the entries between it and the point */
+    uint64_t log_bytes;    /* size of the entries between that backup and the point */
     int64_t date_shift_ms; /* date - cluster time, at the point */
 
     /* For the caller's report of E_DENIED. */
     const char *reason; /* base/backup/rescue.h */
     char detail[2 * ARCHIVE_FAULT_BYTES];
-    uint64_t last_index; /* of an archive that ends before the point; else 0 */
+    uint64_t last_index; /* the end of an archive that ends before the point; else 0 */
 
-    char fault[ARCHIVE_FAULT_BYTES]; /* of the last bad file; "": none */
+    char fault[ARCHIVE_FAULT_BYTES]; /* the fault of the last bad file; "": none */
     struct archive_list backups, logs;
     struct archive_file backup; /* the file of `base` */
-    unsigned needed_logs;       /* they are moved to the front of the list */
+    unsigned needed_logs; /* number of needed log files; they are moved to the front of `logs` */
 };
 
 /* Reads only the cluster's id. E_DENIED. rescue_archive_close has to follow in any case. */

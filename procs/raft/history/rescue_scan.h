@@ -18,14 +18,14 @@
 
 struct rescue_scan {
     /* Set by the caller, with everything else zeroed. */
-    uint64_t base_index;  /* of the snapshot */
-    uint64_t limit_index; /* of the next whole one, or UINT64_MAX */
+    uint64_t base_index;  /* index of the snapshot */
+    uint64_t limit_index; /* index of the next whole snapshot, or UINT64_MAX */
     uint64_t before;      /* the point, above base_index; 0 until the scan finds that of time_ms */
     uint64_t time_ms;     /* cluster time; 0: the point is an index */
     const struct wal_entry_id *proofs; /* in the order of rescue_scan_compare */
     size_t proof_count;
 
-    uint64_t last_index;   /* of the log so far, if it has an entry after the snapshot */
+    uint64_t last_index;   /* end of the log so far, if it has an entry after the snapshot */
     uint64_t proven_index; /* the entries up to here are committed */
 };
 

@@ -47,11 +47,11 @@ struct source_reading {
     int visit_error;
     uint64_t next_batch; /* 0: this is the first segment */
     uint64_t raft_id;
-    uint64_t log_bytes;      /* of the entries before the point */
+    uint64_t log_bytes;      /* size of the entries before the point */
     uint64_t measured_bytes; /* the part of them up to the last snapshot */
     size_t snapshots;        /* how many of the list the scan has passed */
     bool has_bad_end; /* the last segment ends with a batch that is damaged or being written */
-    bool is_sealed;   /* or the log has continued after it */
+    bool is_sealed;   /* the last segment read is sealed: the log has continued after it */
 };
 
 static bool source_is_over(const struct rescue_scan *scan)
@@ -259,7 +259,7 @@ static int source_list(struct rescue_source *source)
     if (snprintf(source->folder, PATH_BYTES, "%s/log/" HISTORY_FOLDER, node) >= PATH_BYTES)
         return rescue_refuse(RESCUE_NO_HISTORY, node, "the path is too long");
     int error = history_list_read(&source->list, source->folder);
-    if (error == 0) { /* then again, so that the list has all that log-end proves */
+    if (error == 0) { /* read the list again, so that it has all that log-end proves */
         source_read_end(source);
         error = history_list_read(&source->list, source->folder);
     }

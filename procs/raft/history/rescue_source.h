@@ -18,13 +18,14 @@ struct rescue_source {
     uint64_t before;            /* the point */
     struct snapshot base;       /* the whole snapshot before it */
     int fds[PROC_WORKER_COUNT]; /* its files, so that trimming cannot take them away */
-    uint64_t log_bytes;         /* of the entries between it and the point */
-    uint64_t unmeasured_bytes;  /* of those whose data no manifest before the point counts */
-    int64_t date_shift_ms;      /* date - cluster time; 0 if the folder has no clock */
+    uint64_t log_bytes;         /* size of the entries between that snapshot and the point */
+    /* Size of those entries whose data no manifest before the point counts. */
+    uint64_t unmeasured_bytes;
+    int64_t date_shift_ms; /* date - cluster time; 0 if the folder has no clock */
 
     char folder[PATH_BYTES];
     struct history_list list;
-    struct wal_entry_id committed; /* by log-end; zeros: none */
+    struct wal_entry_id committed; /* the entry that log-end records as committed; zeros: none */
     struct wal_entry_id *proofs;
     struct rescue_scan start; /* the scan before its first entry */
 };

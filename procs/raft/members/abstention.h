@@ -32,7 +32,7 @@ struct abstention {
 
 struct abstention_member { /* what this node knows about another member */
     bool is_voter, is_up;
-    struct wal_entry_id end;       /* of its holder's log, at the last handshake */
+    struct wal_entry_id end;       /* the end of its holder's log, at the last handshake */
     struct wal_entry_id rival_end; /* peer_claim_newer_rival */
 };
 

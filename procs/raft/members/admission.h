@@ -24,7 +24,8 @@
 #include "procs/raft/peers/peers.h"
 
 struct admission {
-    struct member self; /* with the addresses that this process started with; a reload keeps them */
+    /* This node, with the addresses that this process started with; a reload keeps them. */
+    struct member self;
     const struct group *group;
     const struct founding *founding; /* answers while this node belongs to no cluster */
     const struct relocation *relocation;

@@ -16,7 +16,7 @@ struct group {
     const struct raft *core;
     uint64_t raft_id;                   /* this node's */
     uint8_t cluster[WAL_CLUSTER_BYTES]; /* zeros: none yet */
-    struct members members;             /* in the newest config of the log */
+    struct members members;             /* the members in the newest config of the log */
     bool config_committed;              /* whether that config is committed */
     enum raft_role role;
     uint64_t term, leader; /* leader: its raft id, or RAFT_NONE */

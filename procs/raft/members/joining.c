@@ -18,7 +18,7 @@
 /* Before a log line about missing nodes: most starts need none. */
 #define JOINING_WAIT_NS (3 * NS_PER_S)
 #define JOINING_NEWS_NS (10 * NS_PER_S) /* interval between two different log lines */
-#define JOINING_MEET_MS 10000           /* for a leader that another node named */
+#define JOINING_MEET_MS 10000           /* how long to dial a leader that another node named */
 
 /* ---- this node's standing ---- */
 

@@ -67,12 +67,13 @@ struct joining_minority {        /* zeros: most members answer */
 struct joining {
     struct joining_options options;
     struct loop_timer timer;
-    bool is_replaced;                   /* rule 5 */
-    bool seeks;                         /* the replica should connect to all configured nodes */
-    struct founding founding;           /* for nodes that belong to no cluster */
-    uint64_t asks_since_ns;             /* it asks all peers while it has no leader; 0: not yet */
-    bool knows_cluster;                 /* it has logged that a cluster exists */
-    uint64_t logged_missing, logged_ns; /* from the last log line about missing nodes */
+    bool is_replaced;         /* rule 5 */
+    bool seeks;               /* the replica should connect to all configured nodes */
+    struct founding founding; /* used while this node belongs to no cluster */
+    uint64_t asks_since_ns; /* since when this node, without a leader, asks all peers; 0: not yet */
+    bool knows_cluster;     /* this node has logged that a cluster exists */
+    /* Content and time of the last log line about missing nodes. */
+    uint64_t logged_missing, logged_ns;
     bool was_member;           /* a config with this node was committed, or may have been */
     enum peer_verdict refusal; /* the last REMOVED, FOREIGN, NAME_TAKEN, FULL or OLD */
     struct log_limit refusal_log_limit; /* throttles log lines about refusals */

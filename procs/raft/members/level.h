@@ -42,7 +42,7 @@ struct level { /* zeroed before first use */
     uint32_t known;                     /* the cluster's level */
     uint32_t logged_level;              /* the last proposed level that was logged */
     bool awaits_state;                  /* rule 4: the cluster may be above `known` */
-    uint64_t state_index;               /* of the state that has ended this wait; it is committed */
+    uint64_t state_index; /* index of the state that has ended this wait; it is committed */
 };
 
 /* ---- rules 1 and 4: every change of the log, from its loading on ---- */

@@ -71,8 +71,9 @@ bool records_renew(const struct records *records, const struct raft *core,
     const struct member_record old = *record;
     uint64_t limit = raft_committed_index(core);
     bool must_grow = false;
+    /* The process may have followed in an earlier term, and been succeeded since. */
     if (process->match_index == 0)
-        return false; /* it may have followed in an earlier term, and been succeeded since */
+        return false;
     if (!RAFT_MUTANT(MIN_END_UNACKNOWLEDGED))
         limit = MIN(limit, process->match_index);
     record->run = process->start_id;

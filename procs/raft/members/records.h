@@ -20,9 +20,9 @@
 #define RECORDS_AGE_NS (60 * NS_PER_S)
 
 struct records {            /* zeros at first. Every node keeps it, because it may lead later */
-    uint64_t command_index; /* of the last command in the log */
+    uint64_t command_index; /* index of the last command in the log */
     struct wal_entry_id sampled, aged; /* committed at the last sample, and at the one before */
-    uint64_t due_ns;                   /* of the next sample */
+    uint64_t due_ns;                   /* when the next sample is due */
 };
 
 struct records_process { /* the leader itself, or a process that has accepted one of its APPENDs */

@@ -20,9 +20,10 @@
 
 struct relocation {
     const struct process *process; /* borrowed for life */
-    bool is_familiar;              /* by the last run's configuration, or by an earlier list */
-    struct buf former;             /* those lines of the file */
-    struct buf stored;             /* the whole file, as it is on the disk */
+    /* The last run's configuration, or an earlier list, shows that this node is not relocated. */
+    bool is_familiar;
+    struct buf former; /* the "former" lines of the file */
+    struct buf stored; /* the whole file, as it is on the disk */
 };
 
 /* Reads the file. Without it, only the log can confirm the configuration. */

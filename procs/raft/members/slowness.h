@@ -27,8 +27,8 @@
 struct slowness_meter {
     uint64_t done;       /* as last noted */
     uint64_t since_ns;   /* the beginning of the current wait; 0: no work waits */
-    double sum, squares; /* of the waits in this second, in ns */
-    uint64_t delay_ns;   /* in the last second that had work */
+    double sum, squares; /* sums of this second's waits (ns), and of their squares */
+    uint64_t delay_ns;   /* the delay in the last second that had work */
 };
 
 struct slowness_member {

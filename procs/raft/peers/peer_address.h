@@ -12,7 +12,7 @@
 #include "base/config/config.h"
 #include "procs/raft/wal/members.h"
 
-#define PEER_SOCKADDRS 4 /* for one name */
+#define PEER_SOCKADDRS 4 /* maximum addresses for one name */
 #define PEER_HOST_BYTES 256
 #define PEER_PORT_BYTES 8
 

@@ -13,7 +13,8 @@
 #include "procs/raft/wal/members.h"
 #include "procs/raft/wal/wal.h"
 
-#define PEER_APPEND_ENTRIES 4096 /* in one message; the core sends no more than 1024 */
+/* Maximum entries in one message; the core sends no more than 1024. */
+#define PEER_APPEND_ENTRIES 4096
 
 /* 0, or E_NOT_FOUND: the log does not hold these entries any more, the message is to be dropped
  * (core/raft.h: last_term). E_CORRUPT, E_IO: they cannot be read. After an error
@@ -25,7 +26,7 @@ struct peer_append { /* zeroed before first use; its arrays are reused */
     struct raft_entry *entries; /* message.append.count of them */
     /* Kind and payload of the same entries, borrowed from the frame. */
     struct wal_entry *payloads;
-    struct raft_config *configs; /* of those that are configs */
+    struct raft_config *configs; /* the configs of those entries that have one */
     uint32_t capacity, config_count, config_capacity;
     uint64_t last_stamp_ms; /* the newest stamp of the commands; 0: there are none */
 };

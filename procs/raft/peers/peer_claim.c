@@ -87,7 +87,7 @@ static enum peer_ruling peer_claim_contest(struct peer_seat *seat, const struct 
     const bool is_expected = holder_fits ? claim->is_at_holder : claim->is_at_home;
     if (claim->was_dialed)
         return is_expected || !is_held ? peer_claim_accept(seat, claim) : PEER_RULING_WAIT;
-    const bool is_checking = /* then this node has broken the connection itself */
+    const bool is_checking = /* during a check, this node has broken the connection itself */
         rival->state == PEER_RIVAL_CHECKING && peer_claim_is_recent(rival->first_ns, now_ns);
     if (!is_held && (claim->is_unreachable || (is_expected && !is_checking)))
         return peer_claim_accept(seat, claim);

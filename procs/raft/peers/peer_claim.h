@@ -70,20 +70,20 @@ struct peer_process {
 struct peer_rival {
     enum { PEER_RIVAL_NONE, PEER_RIVAL_CHECKING, PEER_RIVAL_REFUTED } state;
     struct peer_process process;
-    struct wal_entry_id member_end; /* REFUTED: of the member's log when it answered */
-    uint64_t first_ns, last_ns;     /* its claims */
+    struct wal_entry_id member_end; /* REFUTED: the end of the member's log when it answered */
+    uint64_t first_ns, last_ns;     /* times of the rival's first and last claim */
 };
 
 struct peer_seat { /* what a node knows about a name; zeros at first */
     /* The caller copies these from the newest config. */
-    uint64_t member_id; /* 0: it lacks this name */
+    uint64_t member_id; /* 0: the config lacks this name */
     struct member_record record;
 
     struct peer_rival rival;
     uint64_t home_start_id; /* the last process that was met at home */
     /* The start of the last process that had to wait. The leader makes that one outdated. */
     struct wal_entry_id waiting_start;
-    struct wal_entry_id waiting_end; /* of the newest log among those that wait */
+    struct wal_entry_id waiting_end; /* the end of the newest log among the processes that wait */
     uint64_t waiting_ns;             /* the last claim with that log */
     uint64_t reverted_ns;            /* the first refusal by rule 9; 0: none since the run passed */
 };

@@ -15,7 +15,7 @@ struct peer; /* peers.h */
 /* ---- proposals of a follower's gateways ---- */
 
 struct peer_forward {
-    uint64_t term;      /* of the leader that it is meant for (M6) */
+    uint64_t term;      /* term of the leader that the proposal is meant for (M6) */
     struct slice entry; /* ipc/entry.h, encoded */
 };
 void peer_forward_pack(struct pack *pack, const struct peer_forward *forward);
@@ -88,7 +88,7 @@ enum peer_verdict {
 
 struct peer_join_answer {
     enum peer_verdict verdict;
-    uint8_t cluster[WAL_CLUSTER_BYTES];  /* of the node that answers; zeros: none */
+    uint8_t cluster[WAL_CLUSTER_BYTES];  /* cluster id of the node that answers; zeros: none */
     struct slice leader, leader_address; /* empty when unknown */
 };
 void peer_join_answer_pack(struct pack *pack, const struct peer_join_answer *answer);
@@ -172,7 +172,7 @@ enum clock_source { CLOCK_GUESSED, CLOCK_REMEMBERED, CLOCK_FOLLOWED };
 
 /* What a node knows of the time. Followers also send it to their leader without a request. */
 struct peer_time {
-    uint64_t asked_ns; /* of the CLOCK_ASK; 0: there was none */
+    uint64_t asked_ns; /* copied from the CLOCK_ASK; 0: there was none */
     enum clock_source source;
     uint64_t cluster_ns; /* cluster time, as that source gives it */
     /* From the leader: the cluster's date, 0 if unknown. From others: wall time. */

@@ -27,7 +27,7 @@
 #define PEER_NONCE_BYTES 16
 #define PEER_GREETING_BYTES 32
 #define PEER_LENGTH_BYTES 8 /* the number of bytes that follow, and its CRC32C */
-#define PEER_HEAD_BYTES 72  /* after the length */
+#define PEER_HEAD_BYTES 72  /* the head follows the length */
 #define PEER_BEFORE_BYTES (PEER_LENGTH_BYTES + PEER_HEAD_BYTES)
 #define PEER_FRAME_MIN (PEER_HEAD_BYTES + SHA256_BYTES)
 
@@ -53,7 +53,7 @@ struct hash_key *peer_frame_key(const char *instance_secret);
  * It is not authentic, so it only tells the dialer what the listener will expect. */
 void peer_encode_greeting(uint8_t out[PEER_GREETING_BYTES], const uint8_t nonce[PEER_NONCE_BYTES],
                           uint32_t level);
-/* E_INVALID: not a greeting. E_VERSION: of another version, which is in *version. */
+/* E_INVALID: not a greeting. E_VERSION: it has another version, which is in *version. */
 int peer_decode_greeting(const uint8_t bytes[PEER_GREETING_BYTES], uint8_t nonce[PEER_NONCE_BYTES],
                          uint32_t *version, uint32_t *level);
 

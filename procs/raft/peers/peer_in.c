@@ -17,9 +17,9 @@
 #include "base/os/loopback.h"
 #include "procs/raft/peers/peers_private.h"
 
-#define IN_ACCEPTS 16             /* in one turn */
-#define IN_READ_BYTES (64u << 10) /* in one read */
-#define IN_TURN_BYTES (1u << 20)  /* from one connection, before the others get their turn */
+#define IN_ACCEPTS 16             /* maximum connections accepted in one turn */
+#define IN_READ_BYTES (64u << 10) /* bytes per read */
+#define IN_TURN_BYTES (1u << 20)  /* bytes from one connection, before the others get their turn */
 #define IN_KEEP_BYTES (256u << 10)
 #define IN_RETRY_MS 1000
 

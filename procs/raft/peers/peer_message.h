@@ -78,11 +78,11 @@ void peer_message_end(struct buf *out, size_t begin);
 
 struct peer_hello { /* also WELCOME, without the nonce */
     uint8_t nonce[PEER_NONCE_BYTES];
-    uint64_t start_id; /* of the process */
+    uint64_t start_id; /* start id of the sender's process */
     /* The node's name in the configuration; not empty, no NUL. */
     struct slice name;
     struct slice raft_address, http_address; /* "host:port" for other nodes */
-    struct peer_log log;                     /* from the LOG that follows */
+    struct peer_log log;                     /* the content of the LOG that follows */
 };
 void peer_hello_pack(struct pack *pack, const struct peer_hello *hello);
 int peer_hello_decode(struct peer_hello *hello, struct unpack *body);

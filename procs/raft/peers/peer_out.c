@@ -17,8 +17,9 @@
  * the first attempts of an outage are shorter: 250 ms, 500 ms, then a second each. */
 #define OUT_DIAL_MIN_MS 250
 #define OUT_DIAL_DOUBLINGS 2
-#define OUT_DIAL_LEAST_NS (20 * NS_PER_MS) /* for one packet, however fast the network is */
-#define OUT_STEADY_NS NS_PER_S             /* a connection that lasted this long was a good one */
+/* Time allowed for one packet, however fast the network is. */
+#define OUT_DIAL_LEAST_NS (20 * NS_PER_MS)
+#define OUT_STEADY_NS NS_PER_S /* a connection that lasted this long was a good one */
 #define OUT_LOG_NS (600 * NS_PER_S)
 
 static void peer_out_on_ready(void *arg);

@@ -22,7 +22,7 @@ struct peer_socket {
 void peer_socket_init(struct peer_socket *socket);
 /* Starts to connect; E_IO. */
 int peer_socket_dial(struct peer_socket *socket, const struct peer_sockaddr *to);
-/* To be called when it is writable: 0, E_IO with errno. */
+/* To be called when the socket is writable: 0, E_IO with errno. */
 int peer_socket_dialed(struct peer_socket *socket);
 void peer_socket_adopt(struct peer_socket *socket, int fd);        /* an accepted connection */
 void peer_socket_secure(struct peer_socket *socket, SSL *session); /* takes ownership */

@@ -82,7 +82,7 @@ struct peers_hooks { /* no hook may free peers */
     /* The connection to it is up or down. Messages that it has not received yet are lost. */
     void (*up)(void *arg, struct peer *peer);
     void (*down)(void *arg, struct peer *peer);
-    /* It has a new connection to this node. Messages on its earlier one may be lost. */
+    /* The peer has a new connection to this node. Messages on its earlier one may be lost. */
     void (*heard)(void *arg, struct peer *peer);
     /* One message. The handler must consume the body to its end, or refuse it, which ends the
      * connection. The bytes are borrowed for the call. */
@@ -148,8 +148,8 @@ struct peer *peers_meet(struct peers *peers, struct slice name, const char *addr
 
 const struct peer_info *peer_info(const struct peer *peer);
 void peer_set_release(struct peer *peer, struct slice release); /* as it reported */
-bool peer_is_cut_off(const struct peer *peer);                  /* by peers_set_level */
-void peer_note_followed(struct peer *peer);                     /* sets has_followed */
+bool peer_is_cut_off(const struct peer *peer); /* its level is below that of peers_set_level */
+void peer_note_followed(struct peer *peer);    /* sets has_followed */
 /* The address that has accepted a connection for this peer, although no node has ever identified
  * itself there. Otherwise NULL. */
 const struct peer_sockaddr *peer_unidentified_address(const struct peer *peer);

@@ -36,7 +36,7 @@ struct peer_chunk { /* sealed frames that are being sent */
     size_t len, sent;
 };
 
-struct peer_lookup { /* of a host name */
+struct peer_lookup { /* the lookup of a host name */
     struct helper_job job;
     struct peer *peer; /* NULL: the peer was removed */
     char address[MEMBER_ADDRESS_BYTES];
@@ -50,7 +50,7 @@ struct peer_out {
     struct loop_timer timer;
     char address[MEMBER_ADDRESS_BYTES]; /* the address that is dialed */
     struct peer_sockaddrs found;
-    unsigned tries;                 /* in this outage; chooses the place */
+    unsigned tries;                 /* failed dials in this outage; chooses the place */
     unsigned place;                 /* its position in peer_list_places */
     unsigned failures[PEER_PLACES]; /* at each position; chooses among a host name's addresses */
     unsigned delay_ms;
@@ -59,10 +59,10 @@ struct peer_out {
     struct peer_sockaddr accepted; /* the last address that took a connection; len 0: none */
     uint64_t since_ns;             /* when this phase began */
     bool is_logged;                /* this outage was logged, and no peer_up since */
-    struct log_limit up_limit;     /* of peer_up for one process */
+    struct log_limit up_limit;     /* throttles peer_up for one process */
     struct peer_lookup *lookup;
     uint8_t own_nonce[PEER_NONCE_BYTES], nonce[PEER_NONCE_BYTES]; /* nonce: the listener's */
-    uint64_t number;                                              /* of the last frame */
+    uint64_t number;                                              /* number of the last frame */
     struct buf in;                                                /* greeting, WELCOME */
     /* The frame that is being filled. */
     struct buf open;
@@ -71,7 +71,7 @@ struct peer_out {
     bool in_message;
     struct peer_chunk *first, *last;
     size_t chunk_bytes;  /* not yet sent */
-    uint64_t blocked_ns; /* since when the connection takes nothing; 0: it does */
+    uint64_t blocked_ns; /* since when the connection accepts no bytes; 0: it accepts them */
 };
 
 struct inbound {
@@ -80,15 +80,15 @@ struct inbound {
     struct peer_socket socket;
     struct sockaddr_storage from;
     struct peer *peer; /* NULL: a stranger */
-    uint64_t start_id; /* of the process that has dialed */
+    uint64_t start_id; /* start id of the process that has dialed */
     struct loop_timer timer;
     uint8_t nonce[PEER_NONCE_BYTES];
-    uint64_t greeted_ns; /* when it was sent */
-    uint64_t number;     /* of the last frame */
+    uint64_t greeted_ns; /* when the greeting was sent */
+    uint64_t number;     /* number of the last frame */
     struct buf in;
     bool is_over;  /* to be freed when no caller uses it any more */
     bool is_used;  /* a caller uses it */
-    bool has_more; /* in its buffers, which no descriptor announces */
+    bool has_more; /* its buffers hold input that no descriptor announces */
     bool is_due;   /* its read is due */
 };
 
@@ -118,7 +118,7 @@ struct peers {
     uint64_t raft_id, start_id;
     struct peer_log log;
     uint8_t cluster[WAL_CLUSTER_BYTES];
-    uint32_t known_level;               /* of this release */
+    uint32_t known_level;               /* the highest level that this release knows */
     uint32_t level;                     /* peers below it are cut off */
     char binding[MEMBER_ADDRESS_BYTES]; /* where this node listens */
     char raft_address[MEMBER_ADDRESS_BYTES], http_address[MEMBER_ADDRESS_BYTES]; /* announced */
@@ -133,14 +133,14 @@ struct peers {
     unsigned count;
     struct peers_listener listeners[PEER_SOCKADDRS];
     unsigned listener_count;
-    struct loop_timer listen_timer; /* to listen or accept again */
+    struct loop_timer listen_timer; /* retries listening or accepting */
     bool is_logged;                 /* a failure to listen was logged */
     struct inbound *inbounds;       /* newest first */
     unsigned strangers;
     bool has_more; /* an inbound connection has buffered input */
     struct {
         uint64_t count, logged_count;
-        struct log_limit log_limit; /* of log lines */
+        struct log_limit log_limit; /* throttles log lines about this fault */
     } faults[PEER_FAULTS];
     uint64_t refused_until_ns; /* see peers_are_refused */
 };
@@ -153,7 +153,7 @@ void peers_note_fault(struct peers *peers, enum peer_fault fault, const char *wh
 /* Stores what the peer has reported about itself. */
 void peer_note_hello(struct peer *peer, const struct peer_head *head,
                      const struct peer_hello *hello, const struct sockaddr_storage *from);
-bool peer_is_outdated(const struct peer *peer);       /* its holder */
+bool peer_is_outdated(const struct peer *peer);       /* whether its holder is outdated */
 bool peer_is_sought_at_home(const struct peer *peer); /* rule 5 of peer_claim.h */
 /* Fills out with its different addresses, in the order in which they are dialed. */
 unsigned peer_list_places(const struct peer *peer, const char *out[PEER_PLACES]);
@@ -185,7 +185,7 @@ void peer_out_on_heard(struct peer *peer, uint64_t trip_ns);
 void peer_out_on_frame(struct peer *peer);
 
 /* peer_send.c */
-#define PEER_OUT_KEEP_BYTES (64u << 10) /* of the open frame's buffer while idle */
+#define PEER_OUT_KEEP_BYTES (64u << 10) /* capacity that the open frame's buffer keeps while idle */
 struct pack *peer_out_start(struct peer *peer, enum peer_message number);
 int peer_out_write_all(struct peer *peer); /* as far as the socket takes it; E_IO */
 bool peer_out_is_idle(const struct peer *peer);

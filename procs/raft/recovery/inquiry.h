@@ -29,7 +29,7 @@
 enum inquiry_finding {
     INQUIRY_NO_CLUSTER,   /* no node that was reached belongs to a cluster */
     INQUIRY_NO_LEADER,    /* the node belongs to one, and knows no leader */
-    INQUIRY_NO_ANSWER,    /* it belongs to one, and its answer did not arrive */
+    INQUIRY_NO_ANSWER,    /* the node belongs to one, and its answer did not arrive */
     INQUIRY_UNIDENTIFIED, /* a node runs at its address, but no handshake succeeds */
     INQUIRY_NOT_ASKED,    /* this node cannot listen for answers */
     INQUIRY_LEADER

@@ -53,7 +53,7 @@ static int recovery_replace(const struct node_paths *paths, const char *from, co
     char path[PATH_JOIN_BYTES];
     const int error = path_find(path_join(path, paths->data, from));
     if (error == E_NOT_FOUND)
-        return 0; /* it is in place */
+        return 0; /* the folder is already in place */
     if (error != 0 || path_remove_tree(to) != 0 || rename(path, to) != 0)
         return recovery_failed(to, E_IO);
     return path_sync_folder(paths->data) == 0 ? 0 : recovery_failed(paths->data, E_IO);

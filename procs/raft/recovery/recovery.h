@@ -26,7 +26,7 @@
 
 struct recovery {
     const struct process *process;
-    char log[PATH_JOIN_BYTES], snapshots[PATH_JOIN_BYTES]; /* in the folder "anew" */
+    char log[PATH_JOIN_BYTES], snapshots[PATH_JOIN_BYTES]; /* paths in the folder "anew" */
     struct wal *wal;
     uint64_t write;     /* number of the last write */
     struct snapshot to; /* the snapshot that the new log continues from */

@@ -37,7 +37,7 @@ struct backup_restore {
     struct replay *replay;     /* NULL: the source is not an archive */
     struct inquiry inquiry;
     struct recovery recovery;
-    bool is_refused; /* by the source or the peers: rule 3 of restore_mark.h */
+    bool is_refused; /* the source or the peers caused a refusal: rule 3 of restore_mark.h */
 };
 
 static int backup_refuse(struct backup_restore *restore, int error, const char *reason)

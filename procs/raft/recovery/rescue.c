@@ -20,7 +20,7 @@
 #include "procs/raft/members/level.h"
 #include "procs/raft/members/recovery_id.h"
 
-#define RESCUE_WRITE_BYTES (2u << 20) /* of entries in one sync */
+#define RESCUE_WRITE_BYTES (2u << 20) /* bytes of entries in one sync */
 
 struct rescue {
     struct rescue_source source;   /* a history, */
@@ -29,7 +29,7 @@ struct rescue {
     struct rescue_mark mark;
     struct level level;
     uint64_t term;       /* the highest in the new log, also of overridden entries */
-    size_t queued_bytes; /* since the last sync */
+    size_t queued_bytes; /* bytes queued since the last sync */
 };
 
 struct rescue_mark rescue_mark_of(const struct snapshot *snapshot)

@@ -21,7 +21,8 @@ int restore_mark_write(const struct node_paths *paths, bool *out_is_new)
         LOG_ERROR("anew_failed", LOG_STR("path", paths->restoring), LOG_ERRNO(errno));
         return E_IO;
     }
-    (void)path_sync_folder(path_join(parent, paths->data, "..")); /* it need not be readable */
+    /* The parent need not be readable. */
+    (void)path_sync_folder(path_join(parent, paths->data, ".."));
     return 0;
 }
 

@@ -121,7 +121,7 @@ static void survivors_on_timer(void *arg)
     const struct group *group = survivors->options.group;
     if (!survivors->is_asked || group->is_stopping)
         return;
-    if (!group->is_verified) /* it cannot hear the others yet */
+    if (!group->is_verified) /* this node cannot hear the others yet */
         survivors->due_ns = now_ns + survivors_wait_ns(&survivors->options.process->config);
     const struct peer_info *silent = survivors_silent(survivors);
     bool is_over = group->is_apart || group->leader != RAFT_NONE || survivors_newer(survivors);

@@ -16,7 +16,7 @@
 #include "procs/raft/wal/wal_meta.h"
 #include "shm/pages/metrics.h"
 
-#define REJOIN_READ_NS (5 * NS_PER_S) /* between two attempts to read an unreadable log */
+#define REJOIN_READ_NS (5 * NS_PER_S) /* interval between two attempts to read an unreadable log */
 #define REJOIN_LOG_NS (60 * NS_PER_S)
 
 struct rejoin {
@@ -27,7 +27,7 @@ struct rejoin {
     bool may_pass;      /* the next process may not meet the reason for a refusal */
     struct wal_identity identity;
     struct rejoin_step step;
-    bool has_answer; /* to the question that the loop asks */
+    bool has_answer; /* the question that the loop asks was answered */
     uint64_t begin_ns, read_ns, overdue_ns;
     struct join_loop join;
 };

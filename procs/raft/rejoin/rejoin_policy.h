@@ -35,9 +35,9 @@ enum rejoin_state {
 enum rejoin_event {
     REJOIN_ON_NOTHING,
     REJOIN_ON_READ_WORKS,   /* the only finding was a read error, and it has passed */
-    REJOIN_ON_LEADER_NAMED, /* by a follower */
+    REJOIN_ON_LEADER_NAMED, /* a follower has named the leader */
     REJOIN_ON_ACCEPTED,     /* the leader has the raft id that asks, or is about to add it */
-    REJOIN_ON_REMOVED,      /* it has not */
+    REJOIN_ON_REMOVED,      /* the leader does not have that raft id */
     REJOIN_ON_NAME_HELD,    /* a running member has this node's name, and another raft id */
     REJOIN_ON_NOT_REPLACED, /* the cluster keeps the old member */
     REJOIN_ON_FOREIGN,
@@ -56,11 +56,11 @@ struct rejoin_facts {    /* what a start knows */
     bool is_read_error;  /* the only finding is that the device fails to read */
     bool is_halted;      /* the log has the mark MARK_HALTED */
     bool has_next;       /* an interrupted rejoin has stored the new identity */
-    bool has_identity;   /* that one is readable, or else a file names the old one */
+    bool has_identity;   /* the new identity is readable, or else a file names the old one */
     bool is_overruled;   /* the operator wants a new cluster with this node's data */
     bool is_mount_point; /* log/ or snapshots/ cannot be renamed */
     bool is_second;      /* its own files have shown damage twice within a day */
-    unsigned node_count; /* in the configuration */
+    unsigned node_count; /* nodes in the configuration */
 };
 
 struct rejoin_step rejoin_first_step(const struct rejoin_facts *facts);

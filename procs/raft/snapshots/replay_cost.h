@@ -8,7 +8,7 @@
 #include "procs/raft/wal/wal.h"
 
 struct replay_cost {
-    uint64_t bytes; /* of log */
+    uint64_t bytes; /* size of the entries in the log */
     /* Storage's commands, with each call of a transaction and each item of a batch. A command in
      * pieces has one for each piece: its bytes usually weigh more than its records. */
     uint64_t records;

@@ -14,7 +14,7 @@
 #define SCRUB_PERIOD_S (24 * SCRUB_HOUR_S)
 #define SCRUB_STEP_NS (100 * NS_PER_MS)
 #define SCRUB_TRIES 5         /* failed snapshots, after which a scrub reports a failure */
-#define SCRUB_MARK "scrubbed" /* in the log's folder; it has the time of the last scrub */
+#define SCRUB_MARK "scrubbed" /* a file in the log's folder; it has the time of the last scrub */
 
 /* ---- the schedule ---- */
 
@@ -166,7 +166,7 @@ static void scrub_repair_maps(struct scrub *scrub, uint64_t index)
             return; /* that worker would keep the outcomes that the damage has caused */
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
         if (board_read_health(options->board, worker) == BOARD_MAP_DAMAGED)
-            (void)worker_streams_rebuild(options->streams, worker, 0); /* or in the next step */
+            (void)worker_streams_rebuild(options->streams, worker, 0); /* the next step retries */
 }
 
 static void scrub_step(void *arg)

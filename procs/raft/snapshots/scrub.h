@@ -35,7 +35,7 @@ struct scrub_options {
 enum scrub_state {
     SCRUB_IDLE,
     SCRUB_READING,  /* snapshots and log */
-    SCRUB_REPAIRING /* until all maps have passed their check, and the log is intact */
+    SCRUB_REPAIRING /* lasts until all maps have passed their check, and the log is intact */
 };
 
 struct scrub {
@@ -45,10 +45,10 @@ struct scrub {
     struct loop_timer due_timer, step_timer;
     enum scrub_state state;
     bool is_due;     /* another scrub has to begin */
-    bool is_awaited; /* by the supervisor */
+    bool is_awaited; /* the supervisor waits for the result */
     struct scrub_run {
         uint64_t begun_ns;
-        uint64_t set_aside_count; /* of the snapshots, at the beginning */
+        uint64_t set_aside_count; /* snapshots that were set aside when this run began */
         struct scrub_result result;
         bool log_is_damaged;
         bool has_handed_over;

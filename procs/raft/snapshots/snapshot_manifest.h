@@ -9,7 +9,7 @@
 #include "procs/raft/wal/members.h"
 #include "procs/raft/wal/wal_format.h"
 
-#define SNAPSHOT_VERSION 1 /* for a state of level 0; 1 more for each level */
+#define SNAPSHOT_VERSION 1 /* the version for a state of level 0; 1 more for each level */
 #define SNAPSHOT_GROUP 0   /* there is one Raft group today */
 #define SNAPSHOT_MANIFEST_BYTES (MEMBERS_BYTES + 4096)
 
@@ -33,7 +33,7 @@ struct snapshot { /* the content of a manifest, and since when it is on this dis
     /* The entry with the members. 0: the founder's members, from before its first entry. */
     uint64_t config_index;
     struct members members;
-    struct snapshot_part parts[PROC_WORKER_COUNT]; /* by PROC_WORKER_SLOT */
+    struct snapshot_part parts[PROC_WORKER_COUNT]; /* indexed by PROC_WORKER_SLOT */
     uint64_t since_ms;         /* wall time; not in the manifest, but the time of its file */
     enum snapshot_trust trust; /* not in the manifest either */
 };

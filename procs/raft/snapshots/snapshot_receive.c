@@ -14,8 +14,9 @@ struct receive_job { /* belongs to the helper while it runs; freed afterwards */
     struct receive_job *next;
     struct snapshot_receive *receive;
     uint64_t generation, from, term;
-    struct snapshot *snapshot; /* to begin with; later NULL, or the complete snapshot */
-    uint64_t position;         /* the chunk's offset; afterwards: the bytes written */
+    /* The snapshot to begin with; later NULL, or the complete snapshot. */
+    struct snapshot *snapshot;
+    uint64_t position; /* the chunk's offset; afterwards: the bytes written */
     int error;
     struct slice bytes; /* the chunk, or the manifest */
     uint8_t storage[];

@@ -7,7 +7,8 @@
  * queue after them on the same connection and must not wait for long, so the window grows and
  * shrinks with the time that a chunk queues: the time of its answer, less that of the quickest one.
  * So a transfer uses most of a fast network and disk, also a distant one, and little of a slow one.
- * procs/gateway/cluster/window.h would let that time double, which is too much for heartbeats on a narrow link.
+ * procs/gateway/cluster/window.h would let that time double, which is too much for heartbeats on a
+ * narrow link.
  */
 #ifndef INSI_RAFT_SNAPSHOT_SEND_H
 #define INSI_RAFT_SNAPSHOT_SEND_H
@@ -19,7 +20,7 @@
 #define SNAPSHOT_SEND_WINDOW_MIN (1u << 20)
 #define SNAPSHOT_SEND_WINDOW_MAX (8u << 20)
 #define SNAPSHOT_SEND_SOON_MS 50        /* a chunk queued less: the window grows */
-#define SNAPSHOT_SEND_LATE_MS 200       /* it queued longer: the window shrinks */
+#define SNAPSHOT_SEND_LATE_MS 200       /* a chunk queued longer: the window shrinks */
 #define SNAPSHOT_SEND_SILENCE_MS 10000  /* the receiver sends an ACK each second ... */
 #define SNAPSHOT_SEND_TIMEOUT_MS 600000 /* ... after it has checksummed what it already has */
 

@@ -44,7 +44,7 @@ static int snapshot_store_error(void)
 
 /* ---- reading ---- */
 
-struct store_check { /* of one snapshot */
+struct store_check { /* the check of one snapshot */
     const struct snapshot_reading *reading;
     uint64_t index;
     bool is_aside;   /* its folder has the suffix STORE_DAMAGED */

@@ -24,7 +24,7 @@
 struct snapshot_list { /* good ones, newest first; zeroed before first use */
     struct snapshot **items;
     size_t count;
-    size_t damaged;      /* number of those that are set aside */
+    size_t damaged;      /* number of snapshots that are set aside */
     bool has_unreadable; /* one of those may be intact */
 };
 

@@ -331,7 +331,7 @@ static void snapshots_on_shrink_timer(void *arg)
     loop_run_again(snapshots->loop);
 }
 
-/* This one is about to become the newest. The next may come soon if it has become smaller. */
+/* This snapshot is about to become the newest. The next may come soon if it has become smaller. */
 static void snapshots_note_made(struct snapshots *snapshots, const struct snapshot *made)
 {
     const struct snapshot *before = snapshots_newest(snapshots);
@@ -496,7 +496,8 @@ static void snapshots_on_prepared(struct helper_job *job)
         snapshots_give_up(snapshots, E_BUSY);
         return;
     }
-    if (!snapshots->check.only_reads && !snapshots_lack_space(snapshots)) /* or only a retry */
+    /* Do not log what may only be a retry. */
+    if (!snapshots->check.only_reads && !snapshots_lack_space(snapshots))
         LOG_INFO("snapshot_begun", LOG_U64("index", making->index), LOG_U64("term", making->term));
     snapshots->saved = snapshots->grown;
     snapshots->missing = PROC_WORKER_COUNT;
@@ -586,7 +587,8 @@ static void snapshots_on_verified(struct helper_job *job)
     struct snapshots_job *step = (struct snapshots_job *)job;
     struct snapshots *snapshots = step->snapshots;
     struct snapshot *snapshot = snapshots_at(snapshots, step->index);
-    if (snapshot && snapshot->trust == SNAPSHOT_VERIFYING) { /* or it was removed meanwhile */
+    /* The snapshot may have been removed meanwhile. */
+    if (snapshot && snapshot->trust == SNAPSHOT_VERIFYING) {
         snapshot->trust = step->error == 0 ? SNAPSHOT_TRUSTED : SNAPSHOT_UNVERIFIED;
         snapshots->is_wanted |= step->error != 0;
         snapshots->list.has_unreadable |= step->error == E_CORRUPT && step->is_unreadable;

@@ -66,7 +66,7 @@ enum snapshots_state {
     SNAPSHOTS_FINISHING, /* the manifest and the name */
 };
 
-struct snapshots_job { /* for the helper */
+struct snapshots_job { /* a job for the helper */
     struct helper_job job;
     struct snapshots *snapshots;
     const char *folder, *log_folder;
@@ -85,9 +85,9 @@ struct snapshots {
     struct helper *helper;
     struct helper *reader; /* see snapshots_read; created when it is first needed */
     struct snapshot_list list;
-    uint64_t set_aside_count; /* since the start */
+    uint64_t set_aside_count; /* snapshots set aside since the start */
     struct replay_cost grown; /* the log since the newest one was begun */
-    struct replay_cost saved; /* the part of it that the current one covers */
+    struct replay_cost saved; /* the part of `grown` that the current snapshot covers */
     bool is_early;            /* the last one that was begun: only its records made it due */
     bool is_wanted;           /* make one even if the log has hardly grown: one was damaged */
     unsigned full_tries;      /* attempts in a row that found no space */
@@ -108,7 +108,7 @@ struct snapshots {
         bool is_running;   /* the current attempt began after the request */
         bool is_optional;  /* nothing else needs the current snapshot */
         bool only_reads;   /* the workers write no files for it */
-        unsigned failures; /* since the request */
+        unsigned failures; /* failed snapshots since the request */
     } check;
 
     enum snapshots_state state;

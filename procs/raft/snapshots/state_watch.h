@@ -27,7 +27,7 @@ struct state_watch_options {
 struct state_watch {
     struct state_watch_options options;
     struct state_check *check;
-    uint64_t term;              /* whose reports are compared; 0: this node does not lead */
+    uint64_t term; /* the term whose reports are compared; 0: this node does not lead */
     struct log_limit log_limit; /* throttles log lines about states that differ */
 };
 

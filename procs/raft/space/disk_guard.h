@@ -42,7 +42,7 @@ struct disk_guard {
      * the next measurement. May be NULL. */
     bool (*free_space)(void *arg);
     void *arg;
-    uint64_t data_bytes;     /* in the map of storage; the caller keeps it up to date */
+    uint64_t data_bytes;     /* bytes in the map of storage; the caller keeps this up to date */
     uint64_t data_max_bytes; /* more counts as a nearly full disk, because a map cannot grow */
     enum disk_state state;
     uint64_t free_bytes; /* at the last measurement, less aside_bytes */

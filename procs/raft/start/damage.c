@@ -94,7 +94,7 @@ static bool damage_can_keep_snapshots(const struct node_paths *paths)
 int damage_set_aside(const struct node_paths *paths)
 {
     char folder[PATH_JOIN_BYTES], to[PATH_JOIN_BYTES];
-    history_remove(paths); /* nothing would trim it there */
+    history_remove(paths); /* nothing would trim the history in damaged/ */
     if (path_make_folder(path_join(folder, paths->data, "damaged")) != 0)
         return damage_failed(folder);
     /* One full disk would make the whole cluster refuse writes. */

@@ -13,7 +13,7 @@
 #include "procs/raft/wal/wal_end_record.h"
 
 static const struct marks_file {
-    const char *name;    /* in the node's folder */
+    const char *name;    /* the file's path in the node's folder */
     const char *failure; /* the event if it cannot be changed; NULL: others write it */
 } marks_files[MARKS] = {
     [MARK_DISCARD] = {"begin-anew", "log_not_discarded"},

@@ -58,8 +58,8 @@ enum finding {
 
 struct marks {
     bool has[MARKS];
-    enum finding finding;            /* of the first present one of MARK_HALTED to MARK_NEXT */
-    enum finding loss, earlier_loss; /* of MARK_LOST and MARK_EARLIER_LOSS */
+    enum finding finding; /* the finding of the first present mark of MARK_HALTED to MARK_NEXT */
+    enum finding loss, earlier_loss; /* the findings of MARK_LOST and MARK_EARLIER_LOSS */
     char text[FINDING_TEXT_BYTES];   /* the finding, or why marks_read has failed */
     /* The clusters that the marks name. Zeros: absent or unreadable. */
     uint8_t sealed_for[WAL_CLUSTER_BYTES], replaced_by[WAL_CLUSTER_BYTES];

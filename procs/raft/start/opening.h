@@ -11,7 +11,7 @@
 #include "procs/raft/wal/wal.h"
 
 enum opening_damage {
-    OPENING_NO_DAMAGE, /* whatever the error, nothing proves any */
+    OPENING_NO_DAMAGE, /* whatever the error, nothing proves damage */
     OPENING_REPAIRED,  /* the log now begins after a snapshot */
     OPENING_DAMAGED    /* E_CORRUPT, or a lasting E_IO: only other nodes can repair the log */
 };

@@ -12,14 +12,14 @@ struct entry_chunk {
     struct entry_chunk *next; /* the next newer one */
     size_t capacity, used;
     size_t live;         /* entries that are still in it */
-    uint64_t last_write; /* of the newest entry that was ever in it */
+    uint64_t last_write; /* the write of the newest entry that was ever in it */
     uint8_t bytes[];
 };
 
 struct entry_slot {
     uint64_t term;
     struct entry_chunk *chunk;
-    uint32_t offset, bytes; /* of the payload in the chunk */
+    uint32_t offset, bytes; /* position and size of the payload in the chunk */
     enum wal_entry_kind kind;
 };
 

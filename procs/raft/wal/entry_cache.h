@@ -11,7 +11,8 @@
 #include "procs/raft/wal/wal_format.h"
 
 #define ENTRY_CACHE_CHUNK_BYTES (256u << 10) /* a larger entry has a chunk of its own */
-#define ENTRY_CACHE_KEEP_BYTES (1u << 20)    /* of chunks that hold only durable entries */
+/* Size up to which chunks with only durable entries are kept. */
+#define ENTRY_CACHE_KEEP_BYTES (1u << 20)
 #define ENTRY_CACHE_WANTED_BYTES (16u << 20) /* the same while some of these entries are wanted */
 
 struct entry_chunk;
@@ -23,7 +24,7 @@ struct entry_cache {
     uint64_t first_index; /* the index of the oldest entry */
     size_t count;
     struct entry_chunk *oldest, *newest, *spare;
-    size_t chunk_bytes;    /* of all chunks except the spare one */
+    size_t chunk_bytes;    /* size of all chunks except the spare one */
     uint64_t wanted_index; /* entries from this index on will soon be read; 0: none */
 };
 

@@ -264,7 +264,8 @@ void wal_begin_write(struct wal *wal, uint64_t number)
 {
     CHECK(number > wal->write);
     wal->write = number;
-    pthread_mutex_lock(&wal->mutex); /* until wal_end_write, so that a batch has whole writes */
+    /* The mutex is held until wal_end_write, so that a batch has whole writes. */
+    pthread_mutex_lock(&wal->mutex);
 }
 
 void wal_add_hard_state(struct wal *wal, uint64_t term, uint64_t vote)
@@ -433,7 +434,7 @@ void wal_cut(struct wal *wal, uint64_t index, uint64_t term)
         first = place.sequence;
     else if (index == wal->index.last_index && first <= wal->damaged_sequence &&
              wal->damaged_sequence < wal->written.sequence)
-        first = wal->damaged_sequence + 1; /* it has no entries yet */
+        first = wal->damaged_sequence + 1; /* that segment has no entries yet */
     bool is_due = first > wal->floor.first_sequence && !wal->reset.due;
     if (is_due) {
         wal->urgent_sequence = wal->floor.first_sequence; /* so that removal keeps up */

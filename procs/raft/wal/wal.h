@@ -37,7 +37,7 @@ struct wal_io { /* tests replace it when they need a disk that fails */
 struct wal_options {
     const char *folder;      /* exists; the string must outlive the log */
     const char *node;        /* node id; the log of another node is refused */
-    const char *end_path;    /* of the record of its end; must outlive the log. NULL: it has none */
+    const char *end_path;    /* path of the end record; must outlive the log. NULL: it has none */
     size_t segment_bytes;    /* 0: WAL_SEGMENT_BYTES */
     const struct wal_io *io; /* NULL: the real one */
     /* Called while opening, whenever something was read; may be NULL. */
@@ -54,7 +54,7 @@ struct wal_state { /* the content of the log when it was opened */
     uint64_t torn_bytes; /* removed from its end */
     /* What the record of the log's end adds. */
     uint64_t lost_index; /* the log once ended with this entry, and has lost that end; 0: no */
-    bool has_lost_vote;  /* or its term */
+    bool has_lost_vote;  /* the log has lost its vote or its term */
     bool is_end_deleted; /* the record was deleted, and stays so until wal_resume_end_record */
     struct wal_entry_id committed; /* an older release may have overridden it since */
 };

@@ -39,8 +39,8 @@ int wal_end_record_leave_twin(const char *path, uint64_t raft_id);
 
 enum wal_end_record_write {
     WAL_END_RECORD_REPLACE, /* a new file, durably */
-    WAL_END_RECORD_UPDATE,  /* in place. Sends it to the disk, but does not wait for that */
-    WAL_END_RECORD_SYNC     /* in place, durably */
+    WAL_END_RECORD_UPDATE,  /* writes in place, and sends it to the disk without waiting */
+    WAL_END_RECORD_SYNC     /* writes in place, durably */
 };
 
 /* E_IO with errno, also if only the twin has failed. */

@@ -21,7 +21,7 @@
 #define WAL_HEADER_BYTES 4096ul
 #define WAL_BATCH_HEADER_BYTES 40
 #define WAL_CLUSTER_BYTES 16
-#define WAL_ENTRY_HEAD_BYTES 22 /* of an entry, before its payload */
+#define WAL_ENTRY_HEAD_BYTES 22 /* bytes of an entry before its payload */
 #define WAL_IDENTITY_BYTES 112
 #define WAL_FLOOR_BYTES 60
 
@@ -35,7 +35,7 @@ struct wal_identity {                   /* the owner of the log */
 struct wal_floor {           /* where the log begins */
     uint64_t first_sequence; /* earlier segments are not needed and may be missing */
     uint64_t base_index;     /* the log has every entry after this one */
-    uint64_t base_term;      /* of entry base_index */
+    uint64_t base_term;      /* term of entry base_index */
 };
 
 struct wal_segment_header {

@@ -15,9 +15,9 @@
 #define WAL_INDEX_STEP (64u << 10)
 
 struct wal_place {
-    uint64_t first_index; /* of the batch's entries */
-    uint32_t sequence;    /* of the segment */
-    uint32_t offset;      /* of the batch header */
+    uint64_t first_index; /* index of the batch's first entry */
+    uint32_t sequence;    /* number of the segment */
+    uint32_t offset;      /* offset of the batch header in that segment */
 };
 
 struct wal_index {
@@ -25,7 +25,7 @@ struct wal_index {
     size_t count;
     unsigned capacity;
     struct wal_place noted; /* the newest place, even if it was removed since */
-    uint64_t last_index;    /* of the newest batch */
+    uint64_t last_index;    /* index of the newest batch's last entry */
 };
 
 /* Notes a batch on the disk with the entries place->first_index to last_index. Call in order. */

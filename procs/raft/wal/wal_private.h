@@ -12,12 +12,12 @@
 #include "procs/raft/wal/wal_recover.h"
 #include "procs/raft/wal/wal_scrub.h"
 
-#define WAL_KEEP_BYTES (64u << 10) /* of each batch buffer, while idle */
-#define WAL_SPARE_BYTES (1u << 20) /* of each batch buffer, between batches */
+#define WAL_KEEP_BYTES (64u << 10) /* capacity that each batch buffer keeps while idle */
+#define WAL_SPARE_BYTES (1u << 20) /* capacity that each batch buffer keeps between batches */
 
 struct wal_batch {        /* records that will be written together */
     struct buf bytes;     /* begins with space for the header */
-    uint64_t first_index; /* of the entries that it results in; 0: none */
+    uint64_t first_index; /* lowest index of the entries that it results in; 0: none */
     uint64_t last_index, last_term;
     bool has_hard_state;
     uint64_t term, vote; /* the last hard state */
@@ -44,7 +44,7 @@ struct wal {
     struct wal_reader reader;
     uint64_t base_index, last_index;
     uint64_t queued_term, queued_vote;
-    uint64_t write;         /* number of the newest one */
+    uint64_t write;         /* number of the newest write */
     uint64_t durable_write; /* as last taken by the owner */
     struct wal_entry_id committed;
 
@@ -64,13 +64,14 @@ struct wal {
         uint64_t write; /* this write and earlier ones have nothing left to write */
     } reset;
     enum wal_reserve reserve;
-    uint64_t reserve_sequence;       /* the number that the reserve will get; 0: not known */
-    uint64_t reserve_spare_ns;       /* how much longer than needed the next reserve may take */
-    atomic_bool reserve_skips_zeros; /* the writer waits for it, or its batches are large */
-    struct wal_floor floor;          /* the wanted one; stored_sequence is the one on disk */
+    uint64_t reserve_sequence; /* the number that the reserve will get; 0: not known */
+    uint64_t reserve_spare_ns; /* how much longer than needed the next reserve may take */
+    /* The writer waits for the reserve, or its batches are large. */
+    atomic_bool reserve_skips_zeros;
+    struct wal_floor floor; /* the wanted one; stored_sequence is the one on disk */
     uint64_t stored_sequence;
     uint64_t removed_sequence; /* the segments below it were removed */
-    uint64_t urgent_sequence;  /* those below it are removed without pauses */
+    uint64_t urgent_sequence;  /* the segments below it are removed without pauses */
     struct wal_identity identity;
     const char *link_folder; /* see wal_link_segments; NULL: none */
     struct wal_end written;
@@ -86,13 +87,13 @@ struct wal {
     struct wal_tail tail;
     struct wal_tail unsealed; /* the previous segment, until it has its seal */
     uint64_t sequence;
-    size_t size;          /* of the segment */
+    size_t size;          /* size of the segment */
     uint64_t begun_ns;    /* when the segment was begun; 0: by another process */
     uint64_t begun_batch; /* tail.next_batch at that time */
     uint64_t term, vote;
     struct wal_entry_id last;
     uint64_t end_record_due_ns; /* CLOCK_MONOTONIC; 0: it is not due */
-    bool end_record_fails;      /* that was logged */
+    bool end_record_fails;      /* the last store failed, and that was logged */
     bool is_marked;             /* a mark is written, or not needed */
     bool lacks_space;           /* the writer waits for disk space */
 };

@@ -10,7 +10,7 @@
 #include "base/error.h"
 #include "base/log.h"
 
-#define WAL_WINDOW_BYTES (128u << 10) /* in one read */
+#define WAL_WINDOW_BYTES (128u << 10) /* bytes per read */
 #define WAL_WINDOW_KEEP (1u << 20)    /* keeps up to this much between reads */
 
 void wal_reader_init(struct wal_reader *reader, const char *folder)

@@ -14,7 +14,7 @@ typedef bool wal_visit_fn(const struct wal_entry *entry, void *arg);
 
 struct wal_reader {
     const char *folder; /* borrowed */
-    int fd;             /* of segment sequence; -1: none is open */
+    int fd;             /* the file of segment `sequence`; -1: none is open */
     uint32_t sequence;
     uint64_t salt;
     char path[PATH_JOIN_BYTES];
@@ -29,7 +29,7 @@ struct wal_reader {
 };
 
 struct wal_read_range {
-    struct wal_place place;  /* of first */
+    struct wal_place place;  /* the place of entry `first` */
     uint64_t first, end;     /* wanted are the entries first ... end - 1 */
     size_t bytes, max_bytes; /* read so far; approximate limit */
     bool enough;             /* out: stopped by visit or max_bytes */

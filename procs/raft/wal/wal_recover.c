@@ -23,7 +23,7 @@ struct recover {
     char path[PATH_JOIN_BYTES];
     struct wal_file file;
     struct wal_segment_header header;
-    bool is_only_cached; /* the device fails to read it */
+    bool is_only_cached; /* the device fails to read the segment */
     bool is_sealed;
     struct wal_span span;
 };

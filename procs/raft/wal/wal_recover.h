@@ -27,7 +27,7 @@ struct wal_recovery {
     const struct wal_identity *identity;
     void (*progress)(void *arg); /* called after each segment; may be NULL */
     void *arg;
-    bool is_read_only; /* it comes to the same result, but repairs nothing */
+    bool is_read_only; /* recovery comes to the same result, but repairs nothing */
 };
 
 struct wal_recovered {
@@ -40,7 +40,7 @@ struct wal_recovered {
     uint64_t sequence; /* 0: the log was never begun */
     uint64_t salt;
     uint64_t next_batch; /* number for the next batch */
-    size_t end;          /* and its offset */
+    size_t end;          /* offset of the next batch */
     size_t segment_bytes;
 };
 

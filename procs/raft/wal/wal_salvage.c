@@ -15,7 +15,7 @@
 struct salvage_start {                /* a batch with which the log could begin */
     struct wal_segment_header header; /* as its segment would then need it */
     size_t offset;
-    bool follows_damage; /* in its segment, which must then be rewritten */
+    bool follows_damage; /* damage precedes it in its segment, which must then be rewritten */
     bool has_hard_state; /* header has the first term and vote that are known from here on */
 };
 
@@ -24,7 +24,7 @@ struct salvage {
     const struct wal_identity *identity;
     uint64_t index, term; /* the snapshot's */
     struct wal_end_record end_record;
-    uint64_t device_sequence; /* from this one on, wal_open reads past the page cache */
+    uint64_t device_sequence; /* from this segment on, wal_open reads past the page cache */
     bool has_damage;
     uint64_t needed_batch; /* the log had all batches before this one */
     struct wal_span span;
@@ -239,7 +239,7 @@ static int salvage_rewrite(const struct salvage *salvage)
     wal_segment_name(path, salvage->options->folder, start->header.sequence);
     int error = salvage_read(salvage, start->header.sequence, path, &file, &readable_from);
     if (error == 0 && (readable_from > start->offset || file.len < start->offset)) {
-        errno = EIO; /* it was readable a moment ago */
+        errno = EIO; /* the segment was readable a moment ago */
         error = E_IO;
     }
     if (error == 0) {

@@ -114,7 +114,8 @@ int wal_scrub_end(struct wal_scrub *scrub, struct wal *wal)
     uint8_t identity[WAL_IDENTITY_BYTES], floor[WAL_FLOOR_BYTES];
     char path[PATH_JOIN_BYTES];
     pthread_mutex_lock(&wal->mutex);
-    const bool is_damaged = scrub->damaged_sequence >= wal->floor.first_sequence; /* and not cut */
+    /* Damage counts only if its segment was not cut off. */
+    const bool is_damaged = scrub->damaged_sequence >= wal->floor.first_sequence;
     const bool floor_rests = wal->floor.first_sequence == wal->stored_sequence && !wal->reset.due;
     if (is_damaged && scrub->damaged_sequence > wal->damaged_sequence)
         wal->damaged_sequence = scrub->damaged_sequence;

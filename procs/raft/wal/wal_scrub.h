@@ -16,7 +16,7 @@ struct wal_scrub {
     uint64_t first_sequence;
     struct wal_end end;
     uint64_t damaged_sequence; /* the last segment that is damaged or missing; 0: none */
-    unsigned rewritten;        /* small files */
+    unsigned rewritten;        /* number of small files that were rewritten */
     int error;
 };
 

@@ -21,7 +21,7 @@
 
 #define WAL_DIRECT_ALIGN 4096
 #define WAL_LIST_CAPACITY_MIN 64
-#define WAL_READ_BYTES (1u << 30) /* in one system call */
+#define WAL_READ_BYTES (1u << 30) /* maximum bytes in one system call */
 #define WAL_ZEROS_BYTES (16u << 10)
 #define WAL_FILL_BYTES (256u << 10)
 #define WAL_FILL_PAUSE_NS (5 * NS_PER_MS) /* at most: a writer may need the segment */
@@ -215,7 +215,7 @@ static int wal_read_range(int fd, struct wal_file *file, size_t done, size_t end
         if (got < 0 && errno == EINTR)
             continue;
         if (got <= 0) {
-            errno = got < 0 ? errno : EIO; /* it was longer a moment ago */
+            errno = got < 0 ? errno : EIO; /* the file was longer a moment ago */
             return E_IO;
         }
         done += (size_t)got;

@@ -34,7 +34,7 @@ struct worker_cursor {
     /* The index that the worker itself has last reported. No entry between this and applied_index
      * is for it. */
     uint64_t reported_index;
-    uint64_t ceiling; /* it was sent nothing later, so it cannot report more */
+    uint64_t ceiling; /* the worker was sent nothing later, so it cannot report more */
     size_t flying_bytes;
     uint64_t flying_heavy_bytes;
     struct worker_batch batches[WORKER_BATCHES_MAX]; /* ring */

@@ -173,7 +173,7 @@ static void worker_stream_on_made(struct worker_stream *stream, struct unpack *b
     if (msg_snapshot_made_decode(&made, body) != 0)
         return;
     if (stream->part == WORKER_PART_ASKED && made.index == stream->owner->snapshot.index)
-        worker_stream_end_part(stream, &made); /* otherwise it was dropped before */
+        worker_stream_end_part(stream, &made); /* otherwise the snapshot was dropped before */
 }
 
 void worker_streams_end_snapshot(struct worker_streams *streams)
@@ -452,7 +452,8 @@ static bool worker_stream_visit(const struct wal_entry *from, void *arg)
         if (error != 0) {
             LOG_ERROR("entry_not_understood", LOG_U64("index", from->index),
                       LOG_STR("error", error_text(error)));
-            streams->hooks.failed(streams->hooks.arg, E_VERSION); /* its checksum is right */
+            /* The entry's checksum is right. */
+            streams->hooks.failed(streams->hooks.arg, E_VERSION);
             return false;
         }
         for (uint32_t i = 0; i < entry.part_count; i++)

@@ -89,7 +89,7 @@ struct worker_stream {
     uint64_t shown_from, shown_to; /* as the board has them */
 
     uint64_t state_hash;       /* hash of the state at cursor.applied_index */
-    uint64_t checkpoint_index; /* the last one since it resumed; 0: none */
+    uint64_t checkpoint_index; /* the last checkpoint since the worker resumed; 0: none */
 
     enum worker_part part;
     bool lacks_snapshot;  /* it waits until `choose` finds a snapshot */
