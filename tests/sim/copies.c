@@ -11,8 +11,9 @@
 #include "base/check.h"
 
 #define COPIES_EPISODES 2
-#define COPIES_SHORT_AGE_NS (2 * NS_PER_S) /* in some seeds, so that records age within one */
-#define COPIES_NOTICE_MS 4000              /* a healthy cluster has recorded a start by then */
+/* Some seeds use this age, so that records age within the run. */
+#define COPIES_SHORT_AGE_NS (2 * NS_PER_S)
+#define COPIES_NOTICE_MS 4000 /* a healthy cluster has recorded a start by then */
 #define COPIES_HEAL_NS (40 * NS_PER_S)
 
 /* ---- machines ---- */
@@ -483,7 +484,8 @@ static void copies_found(struct copies_world *world, bool is_mixed)
         members->config.members[members->config.count++] =
             (struct raft_member){disk->raft_id, true};
         world->images[world->image_count] = (struct copies_image){.disk = *disk, .address = name};
-        world->images[world->image_count++].disk.is_old = true; /* from before the upgrade */
+        /* The image is from before the upgrade. */
+        world->images[world->image_count++].disk.is_old = true;
     }
 }
 

@@ -107,7 +107,7 @@ struct copies_process {
     const struct copies_members *seated; /* what the links have */
     struct records records;
     struct abstention abstention;
-    struct wal_entry_id waiting_start; /* by RIVAL */
+    struct wal_entry_id waiting_start; /* the start that RIVAL has reported */
 };
 
 struct copies_machine {
@@ -120,9 +120,9 @@ struct copies_machine {
 
 struct copies_message {
     struct raft_message raft;
-    const struct copies_entry *last; /* of an APPEND */
+    const struct copies_entry *last; /* the last entry of an APPEND */
     struct copies_machine *from, *to;
-    uint64_t start_id; /* of the sender */
+    uint64_t start_id; /* start id of the sender */
 };
 
 struct copies_world {
@@ -136,7 +136,7 @@ struct copies_world {
     uint64_t cut_ns[COPIES_MACHINES][COPIES_MACHINES];
     struct copies_image images[COPIES_IMAGES];
     uint32_t image_count, entry_count, config_count, queued;
-    bool is_raised;                          /* in any log */
+    bool is_raised;                          /* some log has the raise */
     const struct copies_entry *acknowledged; /* the newest committed entry */
     uint64_t leaders[COPIES_TERMS];          /* start ids */
     /* A seed does not clear these. */
@@ -183,7 +183,8 @@ static inline const struct copies_entry *copies_entry_at(const struct copies_ent
 /* copies_world.c */
 void copies_run(struct copies_world *world, uint64_t ms);
 void copies_run_with_faults(struct copies_world *world, uint64_t ms);
-void copies_cut(struct copies_world *world, uint32_t address, uint64_t until_ns); /* from all */
+/* Cuts all links of this address. */
+void copies_cut(struct copies_world *world, uint32_t address, uint64_t until_ns);
 struct copies_machine *copies_leader(struct copies_world *world); /* at a home; NULL: none */
 
 /* copies_links.c */

@@ -28,14 +28,14 @@ struct distance_node {
     struct raft *core;
     uint64_t write, commit;
     struct distance_message *inbox;
-    uint32_t sent, received; /* to it, and by it */
+    uint32_t sent, received; /* messages sent to this node, and received by it */
 };
 
 struct distance_world {
     struct sim_world *sim;
     struct distance_node leader, learner;
     uint64_t now;
-    uint64_t delay;                 /* in each direction */
+    uint64_t delay;                 /* the delay in each direction */
     uint32_t load, capacity;        /* entries per tick: of the clients, and of the link */
     uint64_t busy_until_ns;         /* the link, with the entries that it has taken */
     uint64_t written[DISTANCE_END]; /* the leader's last index at each tick */

@@ -36,7 +36,8 @@ struct founding_message {
     uint64_t at_ns;
     uint32_t from, to;
     uint8_t cluster;
-    enum peer_verdict verdict; /* of an answer, and the node that is to found a cluster */
+    /* An answer has a verdict, and the node that is to found a cluster. */
+    enum peer_verdict verdict;
     struct slice founder;
 };
 
@@ -52,7 +53,7 @@ struct peers { /* one node's view of the others; its own slot is empty */
 struct founder {
     bool is_up;
     bool has_old_maps;
-    uint8_t cluster; /* on its disk; 0: none */
+    uint8_t cluster; /* the cluster on its disk; 0: none */
     uint8_t joins;   /* the cluster that has accepted it, and whose log arrives at join_ns */
     uint64_t join_ns;
     uint64_t down_until; /* its disk is being replaced */

@@ -34,15 +34,16 @@ struct sim_vote { /* a real vote that has left a node */
 struct sim_oracle {
     struct sim_entry *committed; /* [0] is index 1 */
     uint64_t committed_count, committed_capacity;
-    uint64_t announced;         /* the highest that a leader announced rightly */
-    uint64_t decided;           /* by the voters before the last change, but not yet reported */
+    uint64_t announced; /* the highest that a leader announced rightly */
+    /* The index that the voters before the last change have decided; not yet reported. */
+    uint64_t decided;
     struct sim_leader *leaders; /* one a term, the newest last */
     uint32_t leader_count, leader_capacity;
     struct sim_vote *votes;
     uint32_t vote_count, vote_capacity;
     struct sim_slot *slots; /* open hash table */
     uint64_t slot_count, slot_capacity;
-    uint32_t effect[SIM_OPS_MAX];          /* by command: where it took effect */
+    uint32_t effect[SIM_OPS_MAX];          /* for each command, the index where it took effect */
     uint64_t known[SIM_WORKERS][SIM_KEYS]; /* the index of the newest write a client knows of */
     uint64_t acked_high;                   /* the highest index a client knows of */
 };

@@ -102,7 +102,7 @@ void sim_check_backed(struct sim_world *world, const struct sim_node *node)
         const struct sim_promise *promise = sim_promise_to(world, config->members[i].id, node);
         if (!promise ||
             (node->timeout_now.term == node->term && promise->floor <= node->timeout_now.round))
-            continue; /* or revoked */
+            continue; /* no promise, or a revoked one */
         backed += promise->until_world >= end;
     }
     if (!sim_config_is_voter(config, node->id) || backed <= voters / 2)

@@ -20,7 +20,7 @@ static void sim_profile_size(struct sim_world *world)
     struct sim_profile *profile = &world->profile;
     profile->voters = voters[sim_below(world, sizeof(voters) / sizeof(voters[0]))];
     profile->spares = (uint32_t)sim_draw_some(world, 300, 1, 4);
-    if (profile->voters == 1) /* it grows */
+    if (profile->voters == 1) /* a cluster of one may grow */
         profile->spares = (uint32_t)sim_draw_some(world, 200, 2, 5);
 }
 

@@ -14,7 +14,7 @@
 #include "tests/sim/sim.h"
 
 #define SEED_JOBS_MAX 64
-#define SEED_FAILURES_MAX 3 /* of one process; then it stops */
+#define SEED_FAILURES_MAX 3 /* failed seeds after which a process stops */
 
 /* ---- one ---- */
 
@@ -57,8 +57,8 @@ void sim_seed_run(uint64_t seed, struct sim_marks *marks, FILE *trace, FILE *err
 
 /* ---- many ---- */
 
-struct seed_job {  /* in shared memory */
-    uint64_t seed; /* under way */
+struct seed_job {  /* lives in shared memory */
+    uint64_t seed; /* the seed that is running */
     uint32_t failures;
     uint64_t steps, done;
     struct sim_marks marks;

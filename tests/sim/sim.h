@@ -57,7 +57,7 @@ struct sim_machine { /* a worker's state; a function of the entries alone */
     struct {
         uint32_t command, index; /* the write that set it */
     } keys[SIM_KEYS];
-    uint32_t done[SIM_OPS_MAX]; /* by command: the index at which it took effect; 0: it did not.
+    uint32_t done[SIM_OPS_MAX]; /* per command, the index at which it took effect; 0: it did not.
                                    A command proposed twice takes effect once (I5) */
 };
 
@@ -87,7 +87,7 @@ struct sim_disk {
     struct sim_snapshot newest, floor; /* two are kept; the log begins after the older one */
     struct sim_write *queue;
     uint32_t queued, capacity;
-    uint32_t syncing; /* how many of them are in the running sync */
+    uint32_t syncing; /* how many queued writes are in the running sync */
     uint64_t stalled_until;
     uint64_t full_until; /* until then, only entries_left more entries fit */
     uint32_t entries_left;
@@ -112,15 +112,15 @@ struct sim_board { /* shm/pages/board.h: it outlives every process but not the m
 
 struct sim_promise { /* a node's promise to a leader; it outlives the process */
     uint64_t to, term, floor;
-    uint64_t sent_ns;     /* of the newest APPEND, by the leader's clock */
+    uint64_t sent_ns;     /* when the newest APPEND was sent, by the leader's clock */
     uint64_t until_world; /* no vote for others before */
     uint64_t until_local; /* ... by its own clock */
 };
 
 struct sim_time { /* what the raft process knows of cluster time */
     struct node_clock clock;
-    uint64_t ask_ns; /* until it asks again */
-    uint64_t timer;  /* number of the one under way */
+    uint64_t ask_ns; /* the pause until it asks again */
+    uint64_t timer;  /* number of the running timer */
 };
 
 struct sim_making {                /* a snapshot whose parts are being collected */
@@ -137,10 +137,10 @@ struct sim_rejoin { /* a node that runs no core, because its log is damaged or u
 
 struct sim_node {
     uint64_t id;
-    bool exists;          /* it was started once */
-    bool up;              /* the machine runs */
-    bool never_whole;     /* its first worker does not come back */
-    bool gone;            /* for good: its disk is lost, and its id is not used again */
+    bool exists;      /* it was started once */
+    bool up;          /* the machine runs */
+    bool never_whole; /* its first worker does not come back */
+    bool gone; /* the node is gone for good: its disk is lost, and its id is not used again */
     uint64_t saved_index; /* what its saved maps have applied, if its log has lost that; else 0 */
     uint64_t started_ns;  /* the raft process, this time */
     uint64_t boot, incarnation;        /* how often machine and raft process were started */
@@ -152,7 +152,7 @@ struct sim_node {
 
     struct raft *raft; /* NULL: the process does not run */
     bool stopping;
-    uint64_t deadline_ns, timer_ns; /* wanted by the core; of the timer under way (0: none) */
+    uint64_t deadline_ns, timer_ns; /* the core's deadline; the running timer's (0: none) */
     uint64_t timer;                 /* number of that timer */
     struct sim_disk disk;
     struct sim_log log; /* what the core has, durable or not */
@@ -173,15 +173,16 @@ struct sim_node {
     uint64_t config_index;
     bool config_committed;
     bool may_stop;
-    bool asked_transfer;   /* by an operator or a planned stop */
-    bool removed;          /* once; ids are not used again */
+    bool asked_transfer;   /* an operator or a planned stop has asked for a transfer */
+    bool removed;          /* the node was removed once; ids are not used again */
     uint64_t term_high;    /* the highest that it has sent, in any incarnation */
     uint64_t applied_high; /* reported to raft in this incarnation */
 
-    struct sim_promise promises[SIM_PROMISES]; /* to the last few leaders, the newest first */
+    /* Its promises to the last few leaders, the newest first. */
+    struct sim_promise promises[SIM_PROMISES];
     struct {
         uint64_t term, round;
-    } timeout_now; /* the newest that it sent */
+    } timeout_now; /* the newest TIMEOUT_NOW that it sent */
 
     struct sim_worker workers[SIM_WORKERS];
     struct sim_board board;
@@ -194,13 +195,13 @@ struct sim_node {
 
 struct sim_message {
     struct raft_message raft;
-    struct sim_entry *entries; /* of an APPEND */
-    struct sim_message *next;  /* on the wire */
+    struct sim_entry *entries; /* the entries of an APPEND */
+    struct sim_message *next;  /* the next message on the wire */
 };
 
 struct sim_batch { /* commands on their way to a leader */
     uint32_t count, commands[SIM_BATCH_MAX];
-    uint64_t term; /* they were forwarded for; 0: not forwarded */
+    uint64_t term; /* the term that they were forwarded for; 0: not forwarded */
 };
 
 /* ---- events ---- */
@@ -241,7 +242,7 @@ struct sim_event {
     enum sim_event_kind kind;
     uint32_t node;    /* number in world->nodes */
     uint64_t only_in; /* incarnation or boot, by kind; 0: any */
-    uint64_t a, b, c; /* by kind */
+    uint64_t a, b, c; /* their meaning depends on the kind */
     void *pointer;    /* owned */
 };
 
@@ -298,8 +299,9 @@ struct sim_profile {
     uint64_t fsync_ns;
     uint32_t fsync_slow_permille; /* takes up to two election timeouts */
     uint64_t apply_ns;
-    uint32_t gateway_pause_permille; /* between the steps of a read, up to two election timeouts */
-    uint32_t clock_spread;           /* of 2^20; 5 % is the most that the margin allows */
+    /* Chance of a pause between the steps of a read, of up to two election timeouts. */
+    uint32_t gateway_pause_permille;
+    uint32_t clock_spread; /* spread of clock rates, in 1/2^20; the margin allows at most 5 % */
     uint64_t client_gap_ns, nemesis_gap_ns;
     uint64_t snapshot_gap; /* entries; 0: none */
     uint32_t append_entries, append_bytes, window_messages, window_bytes;
@@ -308,7 +310,7 @@ struct sim_profile {
     uint32_t weights[SIM_FAULTS], weight_sum;
     uint32_t chase_permille; /* another fault right after a change, transfer or snapshot */
     uint64_t chaos_ns;
-    bool leave_some_broken; /* in the end, when faults are over for the others */
+    bool leave_some_broken; /* some nodes stay broken when faults are over for the others */
 };
 
 /* ---- what clients ask ---- */
@@ -328,7 +330,7 @@ struct sim_op {
     enum sim_op_state state;
     uint32_t node, worker, key;
     uint64_t floor;       /* what this key had for sure when the client asked */
-    uint64_t try;         /* of a read */
+    uint64_t try;         /* number of a read's current try */
     uint64_t asked_high;  /* the highest acknowledged index when this try asked for a read index */
     uint64_t asked_ns;    /* ... by this node's clock, when its raft process got it */
     uint64_t epoch, term; /* as CHECK saw them */
@@ -459,7 +461,8 @@ void sim_worker_report(struct sim_world *world, struct sim_node *node);
 void sim_worker_load(struct sim_world *world, struct sim_node *node, uint32_t number);
 void sim_worker_kill(struct sim_world *world, struct sim_node *node, uint32_t number);
 void sim_worker_start(struct sim_world *world, struct sim_node *node, uint32_t number, bool lost);
-uint64_t sim_worker_applied(const struct sim_node *node); /* by all of them */
+/* The index that all workers have applied. */
+uint64_t sim_worker_applied(const struct sim_node *node);
 
 /* snapshot.c */
 void sim_snapshot_begin(struct sim_world *world, struct sim_node *node);
@@ -513,8 +516,10 @@ struct sim_node *sim_members_leader(struct sim_world *world); /* one that runs, 
 enum peer_verdict sim_members_replace(struct sim_world *world, struct sim_node *leader,
                                       uint64_t id);
 bool sim_members_add_new(struct sim_world *world, struct sim_node *leader);
-bool sim_calm_can_spare(struct sim_world *world, uint32_t number); /* and takes it from the core */
-bool sim_calm_is_learner(const struct sim_world *world, uint64_t id); /* by any disk */
+/* True: the core can do without this node, which is then taken out of it. */
+bool sim_calm_can_spare(struct sim_world *world, uint32_t number);
+/* Whether any node's config has this id as a learner. */
+bool sim_calm_is_learner(const struct sim_world *world, uint64_t id);
 void sim_calm_begin(struct sim_world *world);
 bool sim_calm_done(struct sim_world *world); /* all is well; fails the seed when it is too late */
 

@@ -31,7 +31,7 @@ void sim_snapshot_collect(struct sim_world *world, struct sim_node *node, uint32
     const struct sim_machine *machine = &node->workers[worker].machine;
     if (!making->snapshot || making->have[worker] || machine->applied < making->snapshot->index)
         return;
-    if (machine->applied > making->snapshot->index) { /* jumped over it */
+    if (machine->applied > making->snapshot->index) { /* the worker jumped over that index */
         sim_snapshot_abandon(node);
         SIM_MARK(world, snapshot_lost);
         return;

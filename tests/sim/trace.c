@@ -5,7 +5,7 @@
 #include "tests/sim/oracle.h"
 #include "tests/sim/sim.h"
 
-#define DUMP_OPS 20 /* open ones, the oldest */
+#define DUMP_OPS 20 /* a dump shows this many open ops, the oldest */
 
 const char *sim_role_name(enum raft_role role)
 {

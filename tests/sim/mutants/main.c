@@ -20,7 +20,7 @@
 
 #define MUTANTS_JOBS_MAX 64
 
-struct mutant { /* in shared memory */
+struct mutant { /* lives in shared memory */
     uint64_t seed;
     bool caught;
     char failure[256];
