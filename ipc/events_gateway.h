@@ -1,10 +1,10 @@
 /* events_gateway.h - the messages between the events worker and a gateway.
  *
  * Events. An event is a COMMAND_EVENT_PUBLISH that was applied. Its index is that of the entry, its
- * date comes from shm/records/event_dates.h, its topic is the command's key, and its data is the command's
- * value: one JSON text without line breaks, which the worker never parses. Nobody could subscribe
- * to a topic that ends in '*', so the gateway refuses to publish to one; the worker treats it like
- * any other.
+ * date comes from shm/records/event_dates.h, its topic is the command's key, and its data is the
+ * command's value: one JSON text without line breaks, which the worker never parses. Nobody could
+ * subscribe to a topic that ends in '*', so the gateway refuses to publish to one; the worker
+ * treats it like any other.
  *
  * Transactions. The events of a transaction share its index. Each has an EVENT of its own, and a
  * window may fill up between two of them. So EVENT and SUBSCRIBE carry an exact position
@@ -12,8 +12,8 @@
  *
  * Subscribers. A subscriber has one subscription. The gateway chooses its number, which is never 0
  * and never used twice on one link. SUBSCRIBE names a scope, and in `topic` a list of patterns
- * (base/model/topics.h), which may overlap. The subscriber gets all events that match any of them and
- * come after its beginning, each once and in index order:
+ * (base/model/topics.h), which may overlap. The subscriber gets all events that match any of them
+ * and come after its beginning, each once and in index order:
  *   - with from_now, everything after what the worker has applied by then; `after` does not count.
  *     An event that anybody publishes after SUBSCRIBED has arrived is certain to come, because it
  *     gets a higher index;
@@ -193,7 +193,7 @@ int msg_dismiss_answer_decode(struct msg_dismiss_answer *msg, struct unpack *bod
 /* About one subscriber: EVENT_OUTRUN, EVENT_DISMISSED, EVENT_CAUGHT_UP and EVENT_BEHIND. */
 struct msg_event_place {
     uint64_t subscriber;
-    uint64_t index; /* it has been sent everything up to it */
+    uint64_t index; /* the subscriber has been sent everything up to this index */
 };
 int msg_event_outrun_send(struct link *link, const struct msg_event_place *msg);
 int msg_event_dismissed_send(struct link *link, const struct msg_event_place *msg);

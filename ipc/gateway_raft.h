@@ -114,7 +114,7 @@ struct msg_cluster_release { /* the release that a member runs, as reported to t
 #define MSG_FIGURE_LIST(X)                                                                         \
     X(data_bytes)           /* size of the node's data in its state workers */                     \
     X(snapshot_age_seconds) /* age of the newest one made or received */                           \
-    X(memory_bytes)         /* this and the next six: see shm/pages/load.h */                            \
+    X(memory_bytes)         /* this and the next six: shm/pages/load.h */                          \
     X(reads_per_second)                                                                            \
     X(read_p50_us)                                                                                 \
     X(read_p99_us)                                                                                 \
@@ -125,7 +125,7 @@ struct msg_cluster_release { /* the release that a member runs, as reported to t
     X(cacheq_on_disk)                                                                              \
     X(events_on_disk)                                                                              \
     X(history_seconds)     /* how far back its history reaches; unknown if it has none */          \
-    X(archive_age_seconds) /* of the date in base/backup/archive/archive_mark.h */
+    X(archive_age_seconds) /* age of the date in base/backup/archive/archive_mark.h */
 
 struct msg_figures {
 #define X(name) uint64_t name;

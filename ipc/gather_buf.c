@@ -56,9 +56,9 @@ size_t gather_buf_len(const struct gather_buf *gather_buf)
 }
 
 struct gather_buf_reader {
-    size_t skip; /* before what is wanted */
+    size_t skip; /* bytes before the wanted ones */
     uint8_t *out;
-    size_t len; /* still wanted */
+    size_t len; /* bytes still wanted */
 };
 
 static void gather_buf_take(struct gather_buf_reader *reader, const void *data, size_t len)

@@ -12,7 +12,7 @@
 #define GATHER_BUF_FROM_BYTES (16ul << 10) /* shorter strings are copied */
 
 struct gather_part {
-    size_t at; /* it comes before this byte of `own` */
+    size_t at; /* the part comes before this byte of `own` */
     struct slice bytes;
 };
 

@@ -27,8 +27,8 @@
 #define LINK_LISTEN_MIN_MS 250
 #define LINK_LISTEN_MAX_MS 2000
 #define LINK_HELLO_MS 5000          /* a silent dialer keeps others waiting */
-#define LINK_REFUSED_MS 1000        /* from refusing a peer to the next connection */
-#define LINK_READ_BYTES (64u << 10) /* read at a time, unless a batch is larger */
+#define LINK_REFUSED_MS 1000        /* delay from refusing a peer to the next connection */
+#define LINK_READ_BYTES (64u << 10) /* bytes per read, unless a batch is larger */
 
 /* Removes the first batch. The next one to be filled gets its memory. */
 static void link_drop_first(struct link *link)
@@ -197,8 +197,8 @@ static void link_send_hello(struct link *link, uint64_t number)
     buf_fini(&message);
     bytes_put_big_u32(bytes.data, (uint32_t)(bytes.len - LINK_BATCH_HEAD_BYTES));
     link_stream_arm(&link->stream); /* the peer waits for this hello */
-    /* It fits the empty socket of a new connection, so NNG sends it or fails within this call. If
-     * the peer has ended, receiving reports it. */
+    /* The hello fits the empty socket of a new connection, so NNG sends it or fails within this
+     * call. If the peer has ended, receiving reports it. */
     (void)link_stream_send(&link->stream, buf_slice(&bytes), &sent);
     CHECK(sent == bytes.len || sent == 0);
     buf_fini(&bytes);

@@ -25,7 +25,7 @@
 struct link_bell {
     struct sockaddr_un address;
     uint64_t number; /* identifies this connection */
-    int listen_fd;   /* between steps 1 and 3 */
+    int listen_fd;   /* the listening socket, between steps 1 and 3 */
     int wire_fd;     /* readable when the peer has ended */
     int in_fd;       /* readable when the peer has rung */
     int out_fd;

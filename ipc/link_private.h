@@ -9,7 +9,7 @@
 #include "ipc/link_stream.h"
 
 #define LINK_READY_BATCHES 48
-#define LINK_HELLO_BYTES 512        /* including its batch header */
+#define LINK_HELLO_BYTES 512        /* size of a hello, including its batch header */
 #define LINK_BATCH_HEAD_BYTES 4     /* the length of what follows, the highest byte first */
 #define LINK_KEEP_BYTES (64u << 10) /* the memory that an empty buffer may keep */
 

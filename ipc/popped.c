@@ -6,13 +6,13 @@
 #include "base/limits.h"
 
 #define POPPED_HEAD_BYTES (LEASE_ID_BYTES + 16)
-#define POPPED_PRIORITY_SHIFT 56  /* in lease_ms */
-#define POPPED_HAS_JOB (1u << 31) /* in the length */
+#define POPPED_PRIORITY_SHIFT 56  /* position of the priority in lease_ms */
+#define POPPED_HAS_JOB (1u << 31) /* a flag in the length */
 #define POPPED_HAS_ORDER_KEY (1u << 30)
 #define POPPED_SUSPECT (1u << 29)
 #define POPPED_HAS_HEADERS (1u << 28)
 #define POPPED_HAS_BATCH (1u << 27)
-#define PEEKED_HAS_HEADERS (1ull << 63) /* in the index */
+#define PEEKED_HAS_HEADERS (1ull << 63) /* a flag in the index */
 
 _Static_assert(LIMIT_BODY_MAX < POPPED_HAS_BATCH, "a length leaves the flags free");
 

@@ -58,7 +58,7 @@ int msg_wait_applied_send(struct link *link, const struct msg_wait_applied *msg)
 int msg_wait_applied_decode(struct msg_wait_applied *msg, struct unpack *body);
 
 struct msg_applied_at {
-    uint64_t index; /* everything up to it is in the map; it is on the board */
+    uint64_t index; /* the map has everything up to this index, and the board shows it */
 };
 int msg_applied_at_send(struct link *link, const struct msg_applied_at *msg);
 int msg_applied_at_decode(struct msg_applied_at *msg, struct unpack *body);

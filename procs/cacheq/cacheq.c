@@ -23,7 +23,7 @@ static const char cacheq_meta_used[] = "used_bytes";
 /* Optional numbers in "meta". Each is written only when it changes, so older maps lack it. */
 static const struct {
     const char *name;
-    size_t place; /* in struct cacheq */
+    size_t place; /* offset in struct cacheq */
 } cacheq_numbers[CACHEQ_NUMBERS] = {
     {"leased", offsetof(struct cacheq, leased_count)},
     {"limit_bytes", offsetof(struct cacheq, limit_bytes)},

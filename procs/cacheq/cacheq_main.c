@@ -22,7 +22,7 @@
 #define CACHEQ_SWEEP_PAUSE_MS 5
 #define CACHEQ_WAKE_PAUSE_MS 2
 #define CACHEQ_MEASURE_NS (5 * NS_PER_S)   /* not at each commit: it reads all quotas */
-#define CACHEQ_DISCARDS_NS (60 * NS_PER_S) /* between two log lines about them */
+#define CACHEQ_DISCARDS_NS (60 * NS_PER_S) /* interval between log lines about discarded items */
 
 static struct cacheq cacheq;
 static struct tmpfs_retention retention;

@@ -1,4 +1,5 @@
-/* state.h - the state of the cacheq worker: cache entries and queues (layout: shm/records/volatile.h).
+/* state.h - the state of the cacheq worker: cache entries and queues (layout:
+ * shm/records/volatile.h).
  *
  * Commands come from the log, decoded and checked against base/limits.h. The result of a command
  * depends only on the command and the map: the time is the entry's stamp, and the command contains
@@ -61,7 +62,7 @@
 #define CACHEQ_NUMBERS 7
 
 struct cacheq_overdraft { /* the overdraft of a transaction that acks a job (admission.h) */
-    int64_t bytes;        /* added, less those freed */
+    int64_t bytes;        /* bytes added, less those freed */
     bool is_used;         /* a call did not fit */
     unsigned call;        /* the one that a refusal names */
 };
@@ -77,7 +78,7 @@ struct cacheq_applying { /* effects of the current log entry's commands so far *
     uint64_t index;
     struct scope scope;
     uint64_t added_bytes;  /* growth of used_bytes */
-    uint64_t own_need;     /* added by cache writes that exceeded the scope's quota */
+    uint64_t own_need;     /* bytes added by cache writes that exceeded the scope's quota */
     uint64_t newest_order; /* eviction order of the last evictable entry; 0: none */
     bool is_follow_up;     /* its /queue/new is a consumer's write, and so are the topics */
     struct cacheq_overdraft over_limit, over_quota;
@@ -89,7 +90,7 @@ struct cacheq_applying { /* effects of the current log entry's commands so far *
 struct cacheq_discarding { /* the last queue that has deleted an expired item, for the log */
     struct scope scope;
     char key[LIMIT_KEY_BYTES + 1];
-    uint64_t unlogged; /* such items of all queues, since the last line */
+    uint64_t unlogged; /* discarded items of all queues, since the last line */
 };
 
 struct cacheq_small {    /* see small_scopes.h */
@@ -114,7 +115,7 @@ struct cacheq {
     uint64_t used_bytes; /* size of entries, queues and items; "used_bytes" in "meta" */
     /* The parts of used_bytes that can be evicted (eviction.h), under the same names in "meta". */
     uint64_t evictable_bytes, acked_bytes;
-    uint64_t evictable_writes; /* from level 5 on; under the same name in "meta" */
+    uint64_t evictable_writes; /* a count, from level 5 on; under the same name in "meta" */
     /* The last limit that a command has carried from level 3 on, or 0. Commands without a limit use
      * it. It is "limit_bytes" in "meta". */
     uint64_t limit_bytes;
@@ -146,7 +147,7 @@ struct cacheq {
     struct queue_item_texts item_texts;             /* the other fields of that item */
     uint8_t matched[LIMIT_GROUPS][LIMIT_KEY_BYTES]; /* the groups of an event, by their places */
     uint16_t matched_lens[LIMIT_GROUPS];
-    struct worker_result deferred; /* for the waiter that gets an item */
+    struct worker_result deferred; /* the result for the waiter that gets an item */
 };
 
 typedef int cacheq_apply_fn(struct cacheq *cacheq, const struct apply_context *context,

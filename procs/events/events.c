@@ -38,7 +38,7 @@ struct purge_walk {
     const struct scope *scope;
     struct scope_purge *step;
     struct position reached;                 /* after the last event that was read */
-    struct position found[SCOPE_PURGE_KEYS]; /* before each event to remove */
+    struct position found[SCOPE_PURGE_KEYS]; /* the position before each event to remove */
     unsigned count, scanned;
     bool is_cut; /* more events may follow */
 };

@@ -1,5 +1,5 @@
-/* events.h - the state of the events worker: the ring of retained events (shm/records/ring.h), scopes of
- * deleted API keys, and a fanout for each gateway (fanout.h).
+/* events.h - the state of the events worker: the ring of retained events (shm/records/ring.h),
+ * scopes of deleted API keys, and a fanout for each gateway (fanout.h).
  *
  * The result of publishing depends only on the entry and the map. How much the ring retains is a
  * setting of this node, so it also decides what a purge of a deleted scope finds. Neither appears

@@ -41,8 +41,8 @@ static void fanout_add_pattern(struct prefix_index *topics, struct fanout_subscr
     topic->patterns[topic->count++] = pattern;
 }
 
-/* Leaves out the patterns that others cover, so that an event finds the subscriber only once. Of
- * equal patterns, the last one stays. */
+/* Leaves out the patterns that others cover, so that an event finds the subscriber only once.
+ * Among equal patterns, the last one stays. */
 static void fanout_add_patterns(struct prefix_index *topics, struct fanout_subscriber *subscriber,
                                 struct slice list)
 {

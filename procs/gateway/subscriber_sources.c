@@ -12,7 +12,8 @@
 #define SUBSCRIBER_SOURCE_PROBE_MS 500
 /* How long a probe may take. An ordinary election is shorter. */
 #define SUBSCRIBER_SOURCE_TIMEOUT_MS 5000
-#define SUBSCRIBER_SOURCE_TIMEOUT_ELECTIONS 3 /* in election timeouts, if that is longer */
+/* That time in election timeouts, if this is longer. */
+#define SUBSCRIBER_SOURCE_TIMEOUT_ELECTIONS 3
 /* A node with a leader gets this many times as long, so that insid can replace a hung worker. */
 #define SUBSCRIBER_SOURCE_BEHIND_FACTOR 3
 

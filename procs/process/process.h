@@ -39,8 +39,8 @@ struct process_founding { /* raft before the node starts: see the arguments in b
     const char *backup; /* its name, for messages; NULL: none */
     const char *rescue; /* --rescue: a folder with `before`, or else `backup`; NULL: none */
     const char *before;
-    bool has_archive;  /* `backup` or `rescue` names an archive, */
-    const char *insid; /* which this program replays */
+    bool has_archive;  /* `backup` or `rescue` names an archive */
+    const char *insid; /* the program that replays that archive */
     bool replaces_cluster, only_if_new, never_skips, exits, is_read_only;
     bool diagnoses;
     const char *choice; /* --resolve; NULL: none */
@@ -48,7 +48,7 @@ struct process_founding { /* raft before the node starts: see the arguments in b
 
 struct process {
     enum proc proc;
-    unsigned index;          /* among the processes of this kind */
+    unsigned index;          /* its index among the processes of this kind */
     const char *node;        /* id */
     const char *config_name; /* path of the configuration file, as insid was given it */
     bool found;              /* raft: the operator wants a new cluster (insid --found) */

@@ -15,7 +15,7 @@
 #include "procs/storage/blobs_loose.h"
 #include "shm/map/map_write.h"
 
-#define BLOBS_RECORD_BYTES 160 /* for its records; part of the replicated state */
+#define BLOBS_RECORD_BYTES 160 /* charge for a blob's records; part of the replicated state */
 
 /* Changes what a scope is charged. E_QUOTA_EXCEEDED: nothing was changed. */
 static int blobs_charge(const struct apply_context *context, const struct scope *scope,

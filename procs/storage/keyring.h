@@ -1,5 +1,5 @@
-/* keyring.h - writes API keys together with their indexes (shm/records/apikeys.h), so that both always
- * agree. Only keyring_load and keyring_plan are for use below level 2.
+/* keyring.h - writes API keys together with their indexes (shm/records/apikeys.h), so that both
+ * always agree. Only keyring_load and keyring_plan are for use below level 2.
  *
  * A view may borrow from the map when it is passed in. Its name and prefix are invalid afterwards.
  * Functions return 0, E_IO or E_CORRUPT.

@@ -22,7 +22,7 @@
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
-#define LOCKS_WAITERS 8192   /* for a lock; further acquisitions do not wait: E_CONFLICT */
+#define LOCKS_WAITERS 8192   /* waiters per lock; further acquisitions do not wait: E_CONFLICT */
 #define LOCKS_WAKE_STEPS 256 /* locks, and waiters, that a LOCK_WAKE handles */
 #define LOCKS_WAKE_BYTES_MAX (1u << 20) /* size of their records; the last one may exceed it */
 #define LOCKS_IDEMPOTENCY_KEY_BYTES (8 + IDEMPOTENCY_HASH_BYTES)

@@ -11,7 +11,7 @@
 struct lock {
     const struct scope *scope;
     struct slice key;
-    struct lock_view view;   /* without holders */
+    struct lock_view view;   /* the lock without its holders */
     uint64_t stored_wake_ms; /* 0: it has no record */
     bool is_given;           /* this entry has given the lock to somebody */
     bool is_due;             /* the next waiter can have the lock, too */

@@ -1,5 +1,5 @@
-/* state.h - the state of the storage worker: values, atomics, API keys (layout: shm/records/keys.h),
- * locks (shm/records/locks.h) and blobs (shm/records/blobs.h).
+/* state.h - the state of the storage worker: values, atomics, API keys (layout:
+ * shm/records/keys.h), locks (shm/records/locks.h) and blobs (shm/records/blobs.h).
  *
  * Commands come from the log, decoded and checked against base/limits.h. The result of a command
  * depends only on the command and the map. A client's mistake is a result of the command

@@ -6,7 +6,7 @@
 #include "base/clock.h"
 
 #define DIRT_PEAKS 4                 /* a writeback has at most this many seconds' worth of pages */
-#define DIRT_DATA_BYTES (512u << 10) /* for pages with data that change again and again */
+#define DIRT_DATA_BYTES (512u << 10) /* allowance for data pages that change again and again */
 
 #define COST_MIN_BYTES (2u << 20)     /* a new map soon has this many again */
 #define COST_COMMIT_BYTES (40u << 10) /* the pages that even the smallest commit replaces */

@@ -34,10 +34,10 @@ bool free_pages_delay_writeback(struct free_pages_dirt *dirt, uint64_t new_bytes
 
 /* Zero it. Costs are in the bytes that a compaction copies in the same time. */
 struct free_pages {
-    uint64_t cost_bytes;    /* since they were last harmless */
+    uint64_t cost_bytes;    /* cost of the free pages since they were last harmless */
     uint64_t removed_bytes; /* the most that one of the recent compactions has removed */
     unsigned compactions;   /* the recent ones, for the backoff */
-    uint64_t forget_ns;     /* when they are no longer recent */
+    uint64_t forget_ns;     /* when those compactions are no longer recent */
 };
 
 struct free_pages_second { /* a second in which the map has changed */

@@ -22,7 +22,7 @@
 #define PLACE_RETRY_NS NS_PER_S
 #define PLACE_MEASURE_NS (20 * NS_PER_MS) /* memory takes 0.1 ms to measure */
 #define PLACE_COPY_NS (5 * NS_PER_S)
-#define PLACE_CLOSE_NS NS_PER_S /* after the copy, before a stop ends with SIGKILL */
+#define PLACE_CLOSE_NS NS_PER_S /* time left after the copy, before a stop ends with SIGKILL */
 #define PLACE_PACE 6 /* near its bound, a map that moves grows by a byte for this many copied */
 
 /* ---- the state ---- */

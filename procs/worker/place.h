@@ -35,7 +35,8 @@ void place_open(struct worker *worker);
 const char *place_folder(const struct worker *worker, bool is_on_disk);
 /* Makes the folder ready for a new map. */
 void place_prepare(struct worker *worker, bool is_on_disk);
-/* Records the new place of the map. The board must show the map as withdrawn (shm/pages/board.h). */
+/* Records the new place of the map. The board must show the map as withdrawn
+ * (shm/pages/board.h). */
 void place_set(struct worker *worker, bool is_on_disk);
 /* Call after readers can see the map: logs a change of place, and removes the old map. */
 void place_settle(struct worker *worker);

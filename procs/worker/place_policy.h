@@ -38,7 +38,7 @@ bool place_state_is_on_disk(enum place_state state);
 /* The space that a map uses, and its limits. UINT64_MAX: no limit. Only storage's map has the last
  * three. */
 struct place_space {
-    uint64_t map_bytes; /* in memory; 0 on the disk */
+    uint64_t map_bytes; /* size of the map in memory; 0 on the disk */
     uint64_t tmpfs_free_bytes, memory_free_bytes;
     uint64_t setting_bytes;   /* storage.maxMemory */
     uint64_t spare_bytes;     /* space no other map can claim; the lower of these is the *bound* */

@@ -30,7 +30,7 @@
 
 #define WORKER_SPACE_POLL_MS 1000     /* interval between two checks for space to make a map */
 #define WORKER_STOP_POLL_NS NS_PER_MS /* interval between two checks of the links */
-#define WORKER_STOP_WAIT_NS (300 * NS_PER_MS) /* for gateways that do not read */
+#define WORKER_STOP_WAIT_NS (300 * NS_PER_MS) /* grace period for gateways that do not read */
 
 /* ---- stop ---- */
 

@@ -23,10 +23,11 @@
 #include "procs/worker/worker.h"
 
 #define COMPACTION_STEP_NS NS_PER_MS
-#define COMPACTION_STEP_PARTS 2            /* the duty cycle of the steps of one compaction */
-#define COMPACTION_PARTS 10                /* the duty cycle of all compactions */
-#define COMPACTION_POLL_NS NS_PER_S        /* interval between two checks while it waits */
-#define COMPACTION_WAIT_NS (5 * NS_PER_MS) /* before a move, for helpers that are about to end */
+#define COMPACTION_STEP_PARTS 2     /* the duty cycle of the steps of one compaction */
+#define COMPACTION_PARTS 10         /* the duty cycle of all compactions */
+#define COMPACTION_POLL_NS NS_PER_S /* interval between two checks while it waits */
+/* Pause before a move, for helpers that are about to end. */
+#define COMPACTION_WAIT_NS (5 * NS_PER_MS)
 #define COMPACTION_RETRY_NS (10 * NS_PER_S)
 #define COMPACTION_READERS_MS 2000 /* an idle gateway wakes up once a second */
 /* The most that raft keeps free of a disk. */

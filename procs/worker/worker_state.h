@@ -64,7 +64,7 @@ struct worker_place {       /* the map's location (place.h) */
     bool is_too_large; /* as of the last decision */
 
     struct tmpfs_place source;
-    bool is_tmpfs;              /* shmDir is one */
+    bool is_tmpfs;              /* shmDir is a tmpfs */
     struct tmpfs_budget budget; /* at measured_ns */
     struct place_space space;   /* the same, with the setting that auto stands for */
     uint64_t unclaimed_bytes;   /* the same, for place_unclaimed_bytes */
@@ -75,7 +75,7 @@ struct worker_place {       /* the map's location (place.h) */
 struct worker_making { /* the worker's part of a snapshot */
     struct helper_job job;
     struct worker *worker;
-    struct loop_timer timer; /* for the next step with old records that are kept for the copy */
+    struct loop_timer timer; /* starts the next step with old records that are kept for the copy */
     struct helper *helper;   /* created when it is first needed */
     struct snapshot_copy copy;
     const char *folder; /* the map's, for the helper */
@@ -94,7 +94,7 @@ struct worker_loading {
     bool is_over;
     bool is_to_disk;      /* the place of the new map */
     bool has_tried_other; /* the other place had no space for it */
-    bool lacks_space;     /* neither has: the timer tries again */
+    bool lacks_space;     /* neither place has space: the timer tries again */
     struct loop_timer space_timer;
     uint64_t index, state_hash;
     struct { /* a request that arrived while another one was running */
@@ -109,7 +109,7 @@ struct worker_compaction { /* replaces the map by one without free pages */
     struct helper_job job;
     struct worker *worker;
     struct helper *helper;         /* created when it is first needed */
-    struct loop_timer timer;       /* for the next step or check */
+    struct loop_timer timer;       /* starts the next step or check */
     struct loop_timer place_timer; /* runs while even an idle map may have to move */
     uint64_t paused_until_ns;      /* no compaction begins earlier */
     uint64_t retry_ns;             /* after a failure, not even a move begins earlier */
@@ -127,7 +127,7 @@ struct worker_compaction { /* replaces the map by one without free pages */
     bool is_helped;     /* the helper's thread owns the fields below */
     struct map *closes; /* NULL: the helper only writes to the disk what the steps have added */
     struct spool spool;
-    uint64_t end; /* in the file: how far the helper writes */
+    uint64_t end; /* file offset up to which the helper writes */
 };
 
 struct worker_writeback { /* writes the changed pages of the map to the disk */
@@ -167,9 +167,9 @@ struct worker {
     struct link *raft;
     enum stream_state stream;
     bool is_leader;
-    uint64_t shown_index; /* committed; the board and gateways know it */
+    uint64_t shown_index; /* last committed index that the board and gateways know */
     bool is_awaited;      /* raft waits for APPLIED after each commit */
-    struct {              /* since the last APPLIED */
+    struct {              /* counts since the last APPLIED */
         unsigned batches;
         size_t bytes;
         uint64_t checkpoint_index; /* as sent in the last APPLIED */

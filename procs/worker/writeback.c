@@ -17,11 +17,12 @@
 /* The kernel does not show where the changed pages are. Random writes spread them evenly, so equal
  * parts of the file hold equal parts of a second's writes, whatever its size. */
 #define WRITEBACK_STEPS 512
-#define WRITEBACK_SYNC_STEPS 32           /* if each one is a sync, which also flushes the device */
-#define WRITEBACK_PARTS 2                 /* its duty cycle */
-#define WRITEBACK_SLOW_PARTS 16           /* its duty cycle when the disk does not keep up, ... */
+#define WRITEBACK_SYNC_STEPS 32 /* steps if each one is a sync, which also flushes the device */
+#define WRITEBACK_PARTS 2       /* its duty cycle */
+#define WRITEBACK_SLOW_PARTS 16 /* its duty cycle when the disk does not keep up, ... */
 #define WRITEBACK_SLOW_NS (15 * NS_PER_S) /* ... as a walk of this length shows */
-#define WRITEBACK_WORK_NS NS_PER_MS /* between two pauses; a step without changes takes no time */
+/* Work between two pauses; a step without changes takes no time. */
+#define WRITEBACK_WORK_NS NS_PER_MS
 #define WRITEBACK_IDLE_NS (6 * NS_PER_S) /* a shorter pause between writes begins no walk */
 #define WRITEBACK_BLOCK_BYTES 512        /* the unit of ru_oublock */
 

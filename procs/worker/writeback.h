@@ -5,9 +5,9 @@
  * most of a map in that time, and the syncs of the log would wait behind it for seconds.
  *
  * So a helper walks through the file about once a second while the map changes. It pauses after
- * each step (base/os/duty_cycle.h). That takes more operations than the kernel needs, which writes a
- * page only once and joins neighbours. So on a disk that does not keep up, the walk would lower the
- * rate of writes. There it slows down, and leaves most pages to the kernel.
+ * each step (base/os/duty_cycle.h). That takes more operations than the kernel needs, which writes
+ * a page only once and joins neighbours. So on a disk that does not keep up, the walk would lower
+ * the rate of writes. There it slows down, and leaves most pages to the kernel.
  *
  * While commits only reuse pages that are dirty already, the walk waits (free_pages.h).
  */

@@ -13,7 +13,7 @@
 
 #define EXPIRY_DUE_BYTES 8
 #define EXPIRY_KEY_BYTES (EXPIRY_DUE_BYTES + KEY_SCOPED_BYTES)
-#define ENTRIES_BY_WRITE (1ull << 63) /* in an order that is not a due */
+#define ENTRIES_BY_WRITE (1ull << 63) /* marks an eviction order that is not a due */
 
 /* ---- deadlines ---- */
 

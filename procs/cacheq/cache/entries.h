@@ -13,7 +13,7 @@ struct entries_record {
 };
 
 int entries_load(struct cacheq *cacheq, MDB_txn *txn);
-uint64_t entries_cost(size_t key_len, size_t value_len); /* for the limit and for the quota */
+uint64_t entries_cost(size_t key_len, size_t value_len); /* cost for the limit and the quota */
 
 /* `key` is that of the database: scope and key. */
 int entries_lookup(const struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,

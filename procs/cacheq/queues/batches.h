@@ -15,7 +15,8 @@
 /* What the records add to used_bytes and to queue_bytes. */
 struct admission_write batches_cost(size_t name_len, size_t then_len);
 struct admission_write batches_part_cost(size_t queue_len);
-uint64_t batches_record_cost(const MDB_val *stored); /* of a part or a failure, for used_bytes */
+/* What a part or a failure adds to used_bytes. */
+uint64_t batches_record_cost(const MDB_val *stored);
 
 /* E_NOT_FOUND */
 int batches_find(struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope, struct slice name,
@@ -40,7 +41,7 @@ void batches_refuse(struct worker_result *result, int error, enum batch_refusal 
 int batches_open(struct cacheq *cacheq, const struct apply_context *context,
                  const struct command *command, int missing, struct batch_view **out,
                  struct worker_result *result);
-/* That check of the prefix, for a batch that is new. */
+/* Checks the prefix as batches_open does, for a batch that is new. */
 int batches_check_then(const struct cacheq *cacheq, const struct apply_context *context,
                        const struct command *command, struct slice then,
                        struct worker_result *result);

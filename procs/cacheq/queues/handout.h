@@ -20,7 +20,8 @@ int handout_passes_suspects(const struct cacheq *cacheq, MDB_txn *txn,
                             const struct queue_view *queue, const struct take_params *params,
                             bool *passes);
 
-/* The id that clients know. After a restore, its number is not that of the item (shm/records/eras.h). */
+/* The id that clients know. After a restore, its number is not that of the item
+ * (shm/records/eras.h). */
 struct lease_id handout_id(const struct cacheq *cacheq, uint64_t queue_id, uint64_t number,
                            uint32_t hand);
 /* The inverse of handout_id. An id from another cluster resolves to a number that no item has. */

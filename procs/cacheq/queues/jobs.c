@@ -142,7 +142,7 @@ static int jobs_remove(struct cacheq *cacheq, const struct apply_context *contex
 
 /* ---- QUEUE_MOVE ---- */
 
-#define JOBS_SKIPS_MAX 10000 /* for each command */
+#define JOBS_SKIPS_MAX 10000 /* jobs that one command may skip */
 
 /* The items that a move takes. It selects and checks all before it writes, because a refusal must
  * change nothing. */
@@ -153,7 +153,7 @@ struct jobs_plan {
     const struct queue_view *queue;
     struct worker_result *result; /* an error here refuses the move */
     int error;                    /* an error from the map */
-    bool stays;                   /* in its queue, where the items become ready */
+    bool stays;                   /* the target is the same queue, where the items become ready */
     struct slice checked;         /* the last target that was checked */
     unsigned queues_read;         /* queues read to check targets */
     uint64_t bytes;

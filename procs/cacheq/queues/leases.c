@@ -14,8 +14,8 @@
 #include "procs/cacheq/queues/retrial.h"
 #include "procs/cacheq/state.h"
 
-struct leases_acks {      /* those of one command so far */
-    uint64_t first_index; /* of the earliest entry that has applied one of them */
+struct leases_acks {      /* the acks of one command so far */
+    uint64_t first_index; /* index of the earliest entry that has applied one of them */
     struct acked_pending pending;
 };
 
@@ -323,7 +323,7 @@ static int leases_do(struct cacheq *cacheq, const struct apply_context *context,
         error = leases_check_size(cacheq, context, command, &queue, result);
     if (error != 0 || result->error != 0)
         return error;
-    worker_result_add_u64(result, 0); /* for first_index */
+    worker_result_add_u64(result, 0); /* placeholder for first_index */
     for (size_t at = 0; at < ids.len && error == 0; at += LEASE_ID_BYTES) {
         const struct lease_id id = lease_id_get((const uint8_t *)ids.data + at);
         const struct lease_id lease = handout_resolve(cacheq, id);

@@ -13,7 +13,7 @@
 struct ledger {
     uint64_t id;
     struct scope scope;
-    uint64_t bytes;   /* of its runs; 0: it is not stored */
+    uint64_t bytes;   /* size of its runs; 0: the ledger is not stored */
     uint64_t keep_ms; /* how long they stay */
     uint64_t due_ms;  /* when RUNS_SWEEP visits it next */
 };

@@ -40,6 +40,7 @@ int queues_empty(struct cacheq *cacheq, const struct apply_context *context,
 #define QUEUES_NO_LINE 0 /* a line that never has a waiter */
 
 uint64_t queues_cost(size_t key_len, const struct queue_view *queue); /* its share of used_bytes */
-uint64_t queues_quota_cost(size_t key_len, const struct queue_view *queue); /* in queue_bytes */
+/* Its share of queue_bytes. */
+uint64_t queues_quota_cost(size_t key_len, const struct queue_view *queue);
 
 #endif

@@ -124,7 +124,7 @@ int ready_take_back(struct cacheq *cacheq, const struct apply_context *context,
 /* ---- the budget of a log entry ---- */
 
 struct ready_mark {    /* the counts before a handover or an expiry */
-    size_t kept_bytes; /* without those that are exempt already */
+    size_t kept_bytes; /* kept bytes that are not exempt already */
     size_t deferred_bytes;
     uint64_t item_bytes;
 };

@@ -56,7 +56,7 @@ int ready_save(struct cacheq *cacheq, const struct apply_context *context,
 
 struct ready_step {
     unsigned work_left; /* how many timers, waiters or cancelled parts it may still handle */
-    uint64_t bytes;     /* of the items so far; the last one may exceed the budget */
+    uint64_t bytes;     /* size of the items so far; the last one may exceed the budget */
 };
 
 static inline bool ready_step_is_over(const struct ready_step *step)

@@ -11,8 +11,8 @@
 #define REPEATS_KEY_BYTES (IDEMPOTENCY_HASH_BYTES + 16)
 #define REPEATS_ITEM_BYTES 16
 #define REPEATS_WAITER_BYTES 32
-#define REPEATS_WAITER UINT64_MAX  /* in place of the number of an item */
-#define REPEATS_AGAIN (1ull << 63) /* in the index of an item that a repeated pop got, too */
+#define REPEATS_WAITER UINT64_MAX  /* marks a waiter, in place of the number of an item */
+#define REPEATS_AGAIN (1ull << 63) /* flag in an item's index: a repeated pop got it, too */
 
 static MDB_val repeats_key(uint8_t bytes[REPEATS_KEY_BYTES],
                            const uint8_t idempotency_hash[IDEMPOTENCY_HASH_BYTES],

@@ -145,14 +145,14 @@ static bool api_keys_take_new(struct request *request, const struct json_value *
 /* ---- new keys ---- */
 
 struct api_keys_new_key {         /* kept until the result arrives */
-    struct slice name;            /* in the body */
+    struct slice name;            /* points into the body */
     char key[TOKEN_APIKEY_BYTES]; /* "": the client has sent the hash */
     uint8_t hash[SHA256_BYTES];
 };
 
 struct api_keys_id_check {
     const uint8_t *hash;
-    bool is_taken; /* its id, by another hash */
+    bool is_taken; /* another hash has the same id */
 };
 
 static int api_keys_check_id(struct map *map, MDB_txn *txn, void *arg)
@@ -455,9 +455,9 @@ struct api_keys_list {
     struct apikey_place place; /* the last one that was passed */
     unsigned limit, written;
     struct buf out;
-    /* without the index */
+    /* the scan without the index */
     struct apikey_sort keys;
-    uint8_t last[SHA256_BYTES]; /* scanned */
+    uint8_t last[SHA256_BYTES]; /* the last hash that was scanned */
     unsigned scanned, taken;
 };
 

@@ -443,9 +443,9 @@ void call_blobs_form(struct request *request)
 struct download { /* in the request's memory, and freed with it */
     struct response_stream stream;
     struct request *request;
-    struct wait pause; /* for limits.bulkRate */
+    struct wait pause; /* enforces limits.bulkRate */
     struct step step;
-    struct read_wait read; /* for a map that is being rebuilt */
+    struct read_wait read; /* waits for a map that is being rebuilt */
     struct blob_content content;
     uint64_t offset, end; /* the byte range that is not sent yet */
     uint64_t ahead;       /* the disk was asked for everything before this offset */

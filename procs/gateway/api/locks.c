@@ -18,7 +18,7 @@ struct locks_reading {
     struct waiters_reader reader;
     /* These describe the lock that was read last. */
     struct lock_view lock;
-    uint64_t holding, waiting; /* now */
+    uint64_t holding, waiting; /* current holders and waiters */
     uint64_t records;          /* holder and waiter records, including ended ones */
     struct buf *line;          /* takes the first waiters as JSON; NULL: they are only counted */
 };

@@ -1,5 +1,5 @@
-/* metrics.c - GET /metrics: what all processes of the node have counted (shm/pages/metrics.h), what the
- * board shows, and sizes that take a bounded time. It asks no other process, so it works
+/* metrics.c - GET /metrics: what all processes of the node have counted (shm/pages/metrics.h), what
+ * the board shows, and sizes that take a bounded time. It asks no other process, so it works
  * without a leader, and never waits. */
 #include <inttypes.h>
 #include <stdio.h>
@@ -65,7 +65,7 @@ struct metric_row {
     enum metric_kind kind;
     enum metric_of of;
     const char *name, *help;
-    size_t offset; /* in struct metrics */
+    size_t offset; /* offset in struct metrics */
 };
 
 static const struct metric_row metrics_rows[] = {

@@ -17,10 +17,10 @@
 #define METRICS_NAMES (2 * METRICS_SCOPES)
 #define METRICS_QUEUES_READ_OF_SCOPE 2000
 #define METRICS_OLD_MS 60000 /* a job that has waited this long makes its queue urgent */
-#define METRICS_QUEUES 1000  /* of each class */
+#define METRICS_QUEUES 1000  /* maximum queues of each class */
 #define METRICS_QUEUES_OF_SCOPE 50
 #define METRICS_LEASES_OF_QUEUE 1000 /* leases that a scrape reads to find the oldest */
-#define METRICS_LEASES 20000         /* in all; the remaining queues then share as many again */
+#define METRICS_LEASES 20000 /* leases in all; the remaining queues then share as many again */
 
 /* ---- scopes ---- */
 
@@ -454,7 +454,7 @@ struct metrics_batches {
     const struct request_shared *shared;
     struct buf *out, ages; /* the lines of the two families */
     struct metrics_queue_count read;
-    unsigned ended;          /* of the current scope */
+    unsigned ended;          /* ended batches of the current scope */
     uint64_t first_ended_ms; /* the earliest end among them */
 };
 

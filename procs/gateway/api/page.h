@@ -13,8 +13,9 @@
 
 #define PAGE_OFFSET_MAX 1000000 /* above that: 400. About 50 ms of work */
 #define PAGE_UNLISTED_MAX 20000 /* records that a page reads besides its items: about 1 ms */
-#define PAGE_DISK_READS_MAX 100 /* after its first LIMIT_SCAN_ITEMS items; then the page ends */
-#define PAGE_BATCH_KEYS 64      /* keys between two checks of the clock, or of page faults */
+/* Major faults that end a page, counted after its first LIMIT_SCAN_ITEMS items. */
+#define PAGE_DISK_READS_MAX 100
+#define PAGE_BATCH_KEYS 64 /* keys between two checks of the clock, or of page faults */
 
 struct page_place {  /* how far a walk has come */
     uint64_t passed; /* keys that count for the offset */

@@ -71,7 +71,7 @@ struct transaction {                             /* request->own */
     struct copying *copying;
     unsigned calls, count; /* numbers of calls and of commands packed so far */
     unsigned answered;     /* commands before the companions */
-    bool is_counted; /* for rate limits and metrics, which a second form does not pass again */
+    bool is_counted;       /* rate limits and metrics have counted it, and skip a second form */
     struct transaction_command commands[];
 };
 
@@ -79,10 +79,10 @@ struct transaction {                             /* request->own */
 
 /* The outcome of a worker's part. The first in this order decides the answer. */
 enum part_rank {
-    PART_KEY_REUSED, /* by the row's worker, which knows the key of every applied request */
+    PART_KEY_REUSED, /* reported by the row's worker, which knows every applied request's key */
     PART_REPLAYED,   /* a worker that aborted has not remembered the key, and may report anything */
-    PART_FAILED,     /* as a whole */
-    PART_REFUSED,    /* because of one call */
+    PART_FAILED,     /* the part failed as a whole */
+    PART_REFUSED,    /* one call was refused */
     PART_GROUPED,    /* it needs the other form */
     PART_ABORTED,
     PART_APPLIED,

@@ -20,7 +20,7 @@ struct admin_open_call {
     uint64_t id; /* 0: it was not sent over this connection */
     admin_done_fn *done;
     void *arg;
-    struct admin_progress progress; /* when the present period of a backup began */
+    struct admin_progress progress; /* progress when the present period of a backup began */
     unsigned failed_periods;
 };
 

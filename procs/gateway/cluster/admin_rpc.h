@@ -37,7 +37,7 @@ struct admin_call {
     struct msg_change change; /* without an id; its strings are borrowed until the call has ended */
     uint64_t index;           /* a backup, or the committed log, has to contain this entry */
     uint64_t from;            /* the first entry of an excerpt */
-    uint64_t owner;           /* whose subscribers to dismiss */
+    uint64_t owner;           /* the owner whose subscribers to dismiss */
 };
 
 struct admin_result { /* borrowed during the callback */

@@ -40,10 +40,10 @@
  *   E_OUTCOME_UNKNOWN. So it counts as one whose client has left, until its cancel is overdue too.
  *   Without a first result, that takes two request timeouts, however soon the client has left.
  *
- * Limits: BLOCKING_MAX waiters at a time, which scopes share (base/model/share.h), and BLOCKING_SESSIONS
- * sessions that are not used up; above that E_BUSY. So the worker keeps for a gateway at most
- * BLOCKING_SESSIONS times BLOCKING_HEAVY_BYTES, and the items of the waiters that are in flight.
- * Only the loop's thread uses this module. It knows neither HTTP nor links.
+ * Limits: BLOCKING_MAX waiters at a time, which scopes share (base/model/share.h), and
+ * BLOCKING_SESSIONS sessions that are not used up; above that E_BUSY. So the worker keeps for a
+ * gateway at most BLOCKING_SESSIONS times BLOCKING_HEAVY_BYTES, and the items of the waiters that
+ * are in flight. Only the loop's thread uses this module. It knows neither HTTP nor links.
  */
 #ifndef INSI_GATEWAY_BLOCKING_H
 #define INSI_GATEWAY_BLOCKING_H

@@ -24,7 +24,7 @@
 #define INFLIGHT_FIRST_SEQUENCE 2 /* 1 opens the session */
 #define INFLIGHT_EVERY_WORKER ((1u << PROC_WORKER_COUNT) - 1)
 #define INFLIGHT_SCRATCH_KEEP (64u << 10)
-#define INFLIGHT_RETRY_BYTES (1u << 20) /* in one retry, because raft has refused more before */
+#define INFLIGHT_RETRY_BYTES (1u << 20) /* bytes per retry, because raft has refused more before */
 
 struct slot {
     struct wait wait; /* open as long as the proposal is, even if its client has left */
@@ -47,7 +47,7 @@ struct slot {
     bool is_parked, is_lost, is_recalled, is_overdue;
     bool gives_back, may_wait;
     bool is_waiter; /* it was applied, and waits for its deferred result */
-    int error;      /* from the first worker that reported one */
+    int error;      /* the first error that a worker reported */
     int refusal;    /* error of the last REFUSE */
 };
 

@@ -50,11 +50,11 @@
  * Floors. Each worker keeps a floor of its own. So an entry names the oldest open sequence that
  * concerns one of its workers, and a worker that pauses uses up only its own window.
  *
- * Limits: INFLIGHT_MAX proposals and INFLIGHT_BYTES of entries, which scopes share (base/model/share.h);
- * the window of each worker; and INFLIGHT_PER_ORIGIN proposals of one connection, because clients
- * that reset their requests leave proposals here. The gateway's own proposals belong to no
- * connection. Above a limit: E_BUSY. Only the loop's thread uses this module. It knows neither HTTP
- * nor links, and tests pass in their own wire and time.
+ * Limits: INFLIGHT_MAX proposals and INFLIGHT_BYTES of entries, which scopes share
+ * (base/model/share.h); the window of each worker; and INFLIGHT_PER_ORIGIN proposals of one
+ * connection, because clients that reset their requests leave proposals here. The gateway's own
+ * proposals belong to no connection. Above a limit: E_BUSY. Only the loop's thread uses this
+ * module. It knows neither HTTP nor links, and tests pass in their own wire and time.
  */
 #ifndef INSI_GATEWAY_INFLIGHT_H
 #define INSI_GATEWAY_INFLIGHT_H
@@ -73,11 +73,12 @@
 #define INFLIGHT_LEVEL_UNKNOWN UINT32_MAX
 #define INFLIGHT_RETRY_MS 25
 #define INFLIGHT_LAST_MS 100
-#define INFLIGHT_RECALL_MS 100          /* without a result: ask the worker for it, and again ... */
-#define INFLIGHT_RECALL_MAX_MS 1600     /* ... after twice the time, up to this */
-#define INFLIGHT_RECALL_WAITING_MS 2000 /* for a waiter, whose deferred result may be lost */
-#define INFLIGHT_OPEN_MIN_MS 250        /* backoff for opening the session; it doubles ... */
-#define INFLIGHT_OPEN_MAX_MS 5000       /* ... up to this */
+#define INFLIGHT_RECALL_MS 100      /* without a result: ask the worker for it, and again ... */
+#define INFLIGHT_RECALL_MAX_MS 1600 /* ... after twice the time, up to this */
+/* Recall delay for a waiter, whose deferred result may be lost. */
+#define INFLIGHT_RECALL_WAITING_MS 2000
+#define INFLIGHT_OPEN_MIN_MS 250  /* backoff for opening the session; it doubles ... */
+#define INFLIGHT_OPEN_MAX_MS 5000 /* ... up to this */
 
 struct inflight_outcome {
     /* 0 or an error from the worker. Certainly not applied: E_NO_LEADER, E_BUSY, E_STORAGE_FULL,
@@ -96,7 +97,7 @@ typedef void inflight_done_fn(void *arg, const struct inflight_outcome *outcome)
 
 struct inflight_wire {
     int (*propose)(void *arg, struct slice entry); /* sends to raft; 0, E_PEER_DOWN, E_BUSY */
-    /* to a worker; the same errors */
+    /* Sends to a worker, with the same errors as propose. */
     int (*recall)(void *arg, enum proc worker, uint64_t session, uint64_t sequence);
     uint32_t (*level)(void *arg); /* the cluster's level, or INFLIGHT_LEVEL_UNKNOWN */
     /* A session was replaced or added. The owner reports its sessions to the workers (SESSION). */

@@ -4,8 +4,8 @@
  * each entry is proposed:
  *
  *   1. An opening entry goes first and alone, so that the cluster can refuse early.
- *   2. The pieces follow, as the window (procs/gateway/cluster/window.h) and limits.bulkRate allow. Uploads take
- *      turns, piece by piece.
+ *   2. The pieces follow, as the window (procs/gateway/cluster/window.h) and limits.bulkRate allow.
+ *      Uploads take turns, piece by piece.
  *   3. When all pieces are applied, one entry commits them. Its outcome is that of the upload.
  *
  * Each entry may take the upload's timeout, so an upload takes as long as it needs. If it fails
@@ -38,7 +38,7 @@ struct piece_sender {
     struct inflight *inflight;
     piece_sender_count_fn *count_bulk;
     void *arg;
-    struct timer timer;        /* for the next turns */
+    struct timer timer;        /* starts the next turns */
     TAILQ_HEAD(, upload) line; /* in the order of their turns */
     unsigned count;
     struct share_ledger command_bytes, blobs;
@@ -57,7 +57,8 @@ struct upload;
 
 struct upload_owner {
     uint64_t timeout_ms;
-    inflight_done_fn *done; /* once, with outcomes as in inflight.h; the upload is invalid then */
+    /* Called once, with outcomes as in inflight.h; the upload is invalid then. */
+    inflight_done_fn *done;
     void *arg;
 };
 
@@ -87,7 +88,8 @@ struct upload_command {
 };
 
 struct command_upload_params {
-    const struct upload_command *commands; /* for one entry; if several, not all are small */
+    /* The commands of one entry; if several, not all are small. */
+    const struct upload_command *commands;
     unsigned count;
     uint32_t level; /* cluster level that the commands need */
     const struct scope *scope;

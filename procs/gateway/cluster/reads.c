@@ -13,7 +13,7 @@
 #include "base/os/path.h"
 #include "shm/map/map_crashes.h"
 
-#define READ_OPEN_TRIES 4 /* if the worker replaces the map meanwhile */
+#define READ_OPEN_TRIES 4 /* attempts to open a map that the worker replaces meanwhile */
 
 enum read_state {
     READ_WAITS_FOR_MAP,
@@ -33,7 +33,7 @@ struct reads {
 
     struct map *map; /* NULL: not open */
     uint64_t generation;
-    int open_error;                      /* from the last attempt, so that it is logged once */
+    int open_error;                      /* error of the last attempt, so that it is logged once */
     bool is_damaged, is_damage_reported; /* both refer to this generation of the map */
 
     TAILQ_HEAD(read_line, read_wait) line; /* in order of arrival */

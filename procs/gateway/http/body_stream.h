@@ -29,7 +29,7 @@
 
 #define BODY_STREAM_WINDOW_BYTES (512u << 10)
 #define BODY_STREAM_TOTAL_BYTES (32u << 20)
-#define BODY_STREAM_SPARE_BYTES (8u << 20) /* extra, for scopes with few uploads */
+#define BODY_STREAM_SPARE_BYTES (8u << 20) /* extra memory for scopes with few uploads */
 #define BODY_STREAM_PAUSE_MS 60000
 #define BODY_STREAM_UNKNOWN_LENGTH UINT64_MAX
 

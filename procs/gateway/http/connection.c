@@ -27,7 +27,7 @@ struct http_linger {
     h2o_socket_t *socket;
     h2o_timeout_entry_t timeout;
     unsigned rounds; /* remaining */
-    bool has_read;   /* in this round */
+    bool has_read;   /* input arrived in this round */
 };
 
 static void http_linger_end(struct http_linger *linger)

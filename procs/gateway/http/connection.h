@@ -34,13 +34,13 @@
 #define HTTP_ANSWER_BYTES_PER_S (256u << 10)
 #define HTTP_SWEEP_MS 1000
 #define HTTP_RESERVED_FDS 128u
-#define HTTP_REQUEST_FDS 1024u /* besides sessions.maxConnections: wanted for all other clients */
+#define HTTP_REQUEST_FDS 1024u /* descriptors wanted for clients besides sessions.maxConnections */
 #define HTTP_PIPELINE_MAX 64
 #define HTTP_ONE_WRITE_BYTES (16u << 10) /* response size that a socket accepts in one write */
 #define HTTP_STOP_IDLE_MS 100 /* grace period for idle connections when the process stops */
 #define HTTP_STOP_MS 6000 /* grace period for all connections, unless the supervisor allows less */
 #define HTTP_STOP_EXIT_MS 500   /* time to exit before the supervisor kills the process */
-#define HTTP_STOP_ANSWER_MS 500 /* before that, to answer requests that wait for the cluster */
+#define HTTP_STOP_ANSWER_MS 500 /* time before that to answer requests that wait for the cluster */
 
 struct http;
 
@@ -81,7 +81,7 @@ struct http {
     unsigned turn_requests;    /* consecutive requests of that connection */
     struct budget turn_budget; /* begins with the second of them */
     unsigned connections, connections_max;
-    uint64_t memory_due_ns; /* body_memory.c: no check before */
+    uint64_t memory_due_ns; /* body_memory.c: earliest time of the next check */
     uint64_t dropped;       /* requests that it refused, and has not logged yet */
     struct log_limit dropped_log_limit;
     struct log_limit pause_log_limit; /* throttles the log event accept_paused */
@@ -90,8 +90,8 @@ struct http {
     h2o_linklist_t answered;   /* http1.c: connections to watch again */
     h2o_timeout_t cut_timeout; /* http2.c */
     h2o_linklist_t sessions;   /* http2.c: connections that speak HTTP/2 */
-    size_t streamed_bytes;     /* body_stream.c: reserved for the bodies that were started */
-    size_t early_bytes;        /* body_stream.c: that have arrived for the others */
+    size_t streamed_bytes;     /* body_stream.c: bytes reserved for the bodies that were started */
+    size_t early_bytes;        /* body_stream.c: bytes that have arrived for the other bodies */
 };
 
 #define HTTP_BODY_TOO_LARGE "the body is larger than limits.maxBody"
@@ -112,13 +112,14 @@ struct http_connection { /* a socket's on_close.data */
     bool ignores_input; /* input came while a request waits, so reading has stopped */
     bool has_read_log;  /* GET /admin/log was audited */
     h2o_socket_cb read; /* h2o's, for HTTP/1; called with an error, it closes the connection */
-    uint64_t idle_since_ns, idle_written; /* http1.c: when, and after how many bytes */
-    struct timeval accepted_at;           /* when the TCP connection was accepted */
-    h2o_timeout_entry_t handshake;        /* limits the handshake of TLS */
-    h2o_linklist_t answered;              /* http1.c: in http->answered */
-    struct http_framing hidden;           /* http1.c: the body that is hidden from h2o */
-    bool has_head;                        /* http1.c: the current head was inspected */
-    h2o_linklist_t body_streams;          /* body_stream.c */
+    /* http1.c: when the connection became idle, and the bytes written by then */
+    uint64_t idle_since_ns, idle_written;
+    struct timeval accepted_at;    /* when the TCP connection was accepted */
+    h2o_timeout_entry_t handshake; /* limits the handshake of TLS */
+    h2o_linklist_t answered;       /* http1.c: in http->answered */
+    struct http_framing hidden;    /* http1.c: the body that is hidden from h2o */
+    bool has_head;                 /* http1.c: the current head was inspected */
+    h2o_linklist_t body_streams;   /* body_stream.c */
 };
 
 static inline struct http_connection *http_connection_of(const h2o_req_t *request)

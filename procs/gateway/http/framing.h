@@ -17,7 +17,7 @@
 
 struct http_framing { /* the body that a head announces */
     size_t head_len;  /* 0: this struct is not set */
-    uint64_t length;  /* unless it is chunked */
+    uint64_t length;  /* the body's size, unless it is chunked */
     bool is_chunked, wants_continue;
 };
 

@@ -11,7 +11,7 @@
 #define HTTP2_READ_BYTES (16u << 10)     /* input read between two rounds of output */
 #define HTTP2_BACKLOG_BYTES (256u << 10) /* pending output; above that, nothing is read */
 #define HTTP2_OUTPUT_BYTES (8u << 20)    /* the backlog, and the heads of all open streams */
-#define HTTP2_STOP_NOTICE_MS 1000        /* for requests sent before our GOAWAY arrived */
+#define HTTP2_STOP_NOTICE_MS 1000 /* grace period for requests sent before our GOAWAY arrived */
 
 /* A larger field ends the connection in nghttp2. A proxy that knows this refuses only the request
  * that has one. */

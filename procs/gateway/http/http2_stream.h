@@ -38,7 +38,7 @@ struct http2_session {
     h2o_linklist_t written;  /* line of streams whose pieces are all in the current write */
     h2o_linklist_t closed;   /* line of streams to free */
     uint64_t arriving_bytes; /* total size of incomplete, unstreamed bodies */
-    _Atomic uint64_t resets; /* for rate_advance */
+    _Atomic uint64_t resets; /* state of the rate limit for resets (rate_advance) */
     uint64_t idle_ms;
     uint64_t notice_ns; /* when the client was notified of the stop; 0: it was not */
     bool has_read, has_goaway;
@@ -57,7 +57,7 @@ struct http2_stream {
     struct http2_session *session;
     int32_t id;
     enum http2_phase phase;
-    uint64_t phase_ms; /* counted by the sweeps */
+    uint64_t phase_ms; /* time in this phase, counted by the sweeps */
     bool is_closed;    /* nghttp2 no longer knows of it */
     /* the request */
     struct http2_head head;
@@ -71,7 +71,7 @@ struct http2_stream {
     size_t next_piece, unsent;      /* unsent: bytes */
     bool is_final;                  /* no pieces follow these */
     bool is_sent;                   /* its last frame is in the output, or has left */
-    h2o_timeout_entry_t cut;        /* it was answered before the end of its body */
+    h2o_timeout_entry_t cut; /* resets a stream that was answered before the end of its body */
     uint64_t taken, taken_at_bytes; /* http2_taken: its last result, and bytes_sent at that time */
     h2o_req_t request;
 };

@@ -9,7 +9,7 @@
 #include "base/limits.h"
 #include "base/slice.h"
 
-struct preconditions_tags { /* for blob_tags_match (shm/records/blobs.h) */
+struct preconditions_tags { /* tags for blob_tags_match (shm/records/blobs.h) */
     uint8_t bytes[LIMIT_BLOB_TAGS * sizeof(uint64_t)];
     size_t len;
 };

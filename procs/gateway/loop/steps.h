@@ -4,8 +4,8 @@
  * receives. Work that may take longer does a step of STEP_NS and waits in line for the next one.
  * Each scope has a line, and the scopes take turns, however many steps they have. Each turn of the
  * loop does one step. It does more of them while all together stay below BUDGET_TURN_NS and within
- * the usual duty cycle (base/os/duty_cycle.h). Long work thus advances even when the loop is busy, and
- * other requests wait for BUDGET_TURN_NS at most.
+ * the usual duty cycle (base/os/duty_cycle.h). Long work thus advances even when the loop is busy,
+ * and other requests wait for BUDGET_TURN_NS at most.
  *
  * Only the loop's thread uses this module.
  */

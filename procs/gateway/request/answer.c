@@ -18,7 +18,7 @@
 #include "shm/pages/metrics.h"
 #include "shm/pages/standing.h"
 
-#define ANSWER_RETRY_MS 5000ull /* for browsers whose subscription was refused */
+#define ANSWER_RETRY_MS 5000ull /* minimum retry delay for a browser's refused subscription */
 
 struct buf *response_begin(struct request *request)
 {

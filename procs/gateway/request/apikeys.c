@@ -16,7 +16,7 @@ struct apikey_uses {
     struct token_id ids[APIKEYS_USES_MAX];
     unsigned count, proposed; /* the first ones are in flight */
     uint64_t hour_ms;         /* the date at which this hour began */
-    uint64_t pause_until_ns;  /* after a failure */
+    uint64_t pause_until_ns;  /* end of the pause after a failure */
 };
 
 struct apikeys {

@@ -20,7 +20,7 @@
 static const struct audit_deletion {
     enum command_operation command;
     const char *of;
-    size_t detail_bytes; /* of a result that begins with the number deleted */
+    size_t detail_bytes; /* detail size of a result that begins with the number deleted */
 } audit_deletions[] = {
     {COMMAND_VALUE_DELETE_PREFIX, "values", sizeof(uint64_t) + 1},
     {COMMAND_ATOMIC_DELETE_PREFIX, "atomics", sizeof(uint64_t) + 1},
@@ -77,9 +77,9 @@ struct audit_caller { /* has no padding */
 struct audit_count { /* the lines of one caller and call in this period */
     struct table_entry entry;
     struct audit_caller caller;
-    struct audit_call call; /* with the sum that the omitted ones have deleted */
+    struct audit_call call; /* the call, with the sum that the omitted ones have deleted */
     uint64_t written, omitted;
-    uint64_t lowest_index; /* of the omitted lines; 0: none has an index */
+    uint64_t lowest_index; /* lowest index of the omitted lines; 0: none has an index */
 };
 
 static void audit_count_end(struct table_entry *entry, void *arg)
@@ -167,7 +167,7 @@ static bool audit_log_allows(struct audit_log *log, const struct audit_caller *c
 
 struct audit {
     struct audit_log *log;
-    struct audit_call *calls; /* those whose outcome it waits for */
+    struct audit_call *calls; /* the calls whose outcome the audit waits for */
     unsigned count, capacity;
     unsigned results;           /* how many of them have their result */
     struct audit_caller caller; /* for calls of root, with the scope that they concern */

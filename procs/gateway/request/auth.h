@@ -5,9 +5,9 @@
  * that the request reads from that map. So a deleted key stops working with the commit that deletes
  * it. The text of a token is never logged and never part of an answer.
  *
- * A short-lived token (base/model/signed_token.h) has *claims* beside its hash. That hash begins with the
- * id of its API key, as the key's own does. The key is looked up by this id, and narrowed by the
- * claims.
+ * A short-lived token (base/model/signed_token.h) has *claims* beside its hash. That hash begins
+ * with the id of its API key, as the key's own does. The key is looked up by this id, and narrowed
+ * by the claims.
  */
 #ifndef INSI_GATEWAY_AUTH_H
 #define INSI_GATEWAY_AUTH_H

@@ -34,7 +34,7 @@ struct long_answer {
     struct response_stream response;
     struct steps *steps;
     struct step step;
-    http_bytes_t body; /* without those values */
+    http_bytes_t body; /* the body without those values */
     size_t sent;       /* bytes of that body */
     struct buf piece;  /* being written, until the stream asks for the next one */
 };

@@ -22,7 +22,7 @@
 #define PARAMS_MS_PER_S 1000.0
 #define PARAMS_MS_MAX 1e15     /* far beyond any limit, and exact as a double */
 #define PARAMS_MS_ROUNDED 1e-6 /* tolerance: 0.3 * 1000 is not exactly 300 */
-#define PARAMS_DECODE_STEP_BYTES (4 * JSON_DECODE_BYTES) /* take about STEP_NS */
+#define PARAMS_DECODE_STEP_BYTES (4 * JSON_DECODE_BYTES) /* bytes decoded in about STEP_NS */
 
 /* ---- the body ---- */
 

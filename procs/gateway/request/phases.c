@@ -32,7 +32,8 @@
 #include "procs/gateway/request/unknown_fields.h"
 #include "procs/gateway/request/unread.h"
 
-#define PHASES_READ_TRIES 4 /* if the lease changes during the read; then the request waits */
+/* Attempts if the lease changes during the read; then the request waits. */
+#define PHASES_READ_TRIES 4
 
 static bool phase_check(struct request *request, const char *allow);
 static int phase_read(struct request *request);

@@ -35,11 +35,11 @@ enum request_verdict {
 struct request_read { /* how the maps are read for it (cluster/reads.h) */
     enum read_mode mode;
     uint64_t index;          /* the read index for READ_AT_INDEX; otherwise 0 */
-    enum proc worker;        /* whose data it reads */
+    enum proc worker;        /* the worker whose data the request reads */
     uint64_t shared_index;   /* the last transaction that this data must show */
     bool has_read_fn;        /* the row has a read(), and it is known which map that reads */
     bool needs_time;         /* read() compares deadlines */
-    enum proc obstacle;      /* whose map could not be read last time */
+    enum proc obstacle;      /* the worker whose map could not be read last time */
     unsigned prefetch_level; /* for the next round of api/prefetch.h */
     bool prefetches_ahead;   /* for the later calls of its pipeline, too */
     bool is_prefetched;      /* no further round is needed */

@@ -3,7 +3,8 @@
 
 #include <sys/param.h>
 
-#define UNREAD_BYTES (256ull << 20)     /* with the spare half; more if bodies may take more */
+/* The bound, with its spare half; more if bodies may take more. */
+#define UNREAD_BYTES (256ull << 20)
 #define UNREAD_LITTLE_BYTES (16u << 20) /* the reads of one pipeline */
 
 struct unread {

@@ -18,7 +18,7 @@ struct subscriber;
 struct apikey_ref { /* shared by the subscribers that came with it */
     struct table_entry entry;
     uint8_t hash[SHA256_BYTES];
-    uint64_t deadline_ms; /* of a short-lived token, in cluster time; 0 for an API key */
+    uint64_t deadline_ms; /* expiry of a short-lived token, in cluster time; 0 for an API key */
     unsigned users;
     uint64_t round; /* the round in which it was last checked */
     TAILQ_ENTRY(apikey_ref) in_order, gone;

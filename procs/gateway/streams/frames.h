@@ -7,8 +7,8 @@
  * A WebSocket gets the header and the JSON; a stream (Server-Sent Events) gets the bytes before and
  * after the header. Servers do not mask their frames, so the bytes are the same for everybody. The
  * data is one line of JSON, so a stream needs one "data:" line. If another event of the same index
- * follows, the position is not the index (base/model/position.h), so the JSON names it, too. U+0085,
- * U+2028 and U+2029 are escaped, because the line readers of some libraries split there.
+ * follows, the position is not the index (base/model/position.h), so the JSON names it, too.
+ * U+0085, U+2028 and U+2029 are escaped, because the line readers of some libraries split there.
  *
  * Frames are counted by reference and never changed. Each subscriber queues its own in an outbox.
  */

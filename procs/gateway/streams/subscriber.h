@@ -40,10 +40,10 @@
 #define SUBSCRIBER_STALL_MS 1000
 #define SUBSCRIBER_STALL_CHECK_MS 250
 #define SUBSCRIBER_RETRY_MS 25 /* retry delay if the link refused a subscription or its credit */
-/* For the socket to take the goodbye. A slow client has to read everything before it first. */
+/* Time for the socket to take the goodbye. A slow client has to read all earlier frames first. */
 #define SUBSCRIBER_GOODBYE_MS 5000
 #define SUBSCRIBER_GOODBYE_SLOW_MS 30000
-#define SUBSCRIBER_GOODBYE_STOP_MS 2000 /* when the process is about to end */
+#define SUBSCRIBER_GOODBYE_STOP_MS 2000 /* that time when the process is about to end */
 #define SUBSCRIBER_LINGER_MS 2000       /* time for the client to close, after that */
 /* The bounds of one write; an event that is larger goes alone. */
 #define SUBSCRIBER_WRITE_FRAMES 64
@@ -133,8 +133,8 @@ struct subscriber {
     bool is_known;                /* SUBSCRIBED has arrived once, so it resumes after `position` */
     bool is_live;                 /* "live" is defined in ipc/events_gateway.h */
     bool is_opened;               /* the transport takes bytes */
-    bool is_writing, was_writing; /* now; at the last check */
-    bool wants_ping, awaits_sign; /* awaits_sign: since the last check */
+    bool is_writing, was_writing; /* whether it writes now, and did at the last check */
+    bool wants_ping, awaits_sign; /* awaits_sign: no sign of life since the last check */
     bool has_sent_goodbye;
     unsigned code;
     unsigned place;  /* index in the table */
@@ -152,8 +152,8 @@ struct subscriber {
     uint64_t window;
     struct outbox outbox;
     struct frame *urgent;         /* goes first; NULL: none */
-    struct frame *urgent_written; /* is with the socket */
-    uint64_t deadline_ns;         /* in all states except OPEN */
+    struct frame *urgent_written; /* the urgent frame that the socket is writing */
+    uint64_t deadline_ns;         /* deadline in all states except OPEN */
     uint64_t ping_ms;             /* as in its params */
     unsigned ping_slot;           /* position in the heap of pings */
     uint64_t pinged_ns;           /* the last ping, or the opening */

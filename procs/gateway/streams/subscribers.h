@@ -14,9 +14,9 @@
  * each of them needs. When the first in line has a full write queued (subscribers_are_behind), the
  * gateway should take nothing more from the worker, so publishers wait for their subscribers.
  *
- * Bounds: sessions.maxConnections on the node (shm/pages/subscriber_count.h); E_BUSY beyond. Only the
- * loop's thread uses this module. It knows neither HTTP nor links: tests pass in their own wire,
- * transport and clock.
+ * Bounds: sessions.maxConnections on the node (shm/pages/subscriber_count.h); E_BUSY beyond. Only
+ * the loop's thread uses this module. It knows neither HTTP nor links: tests pass in their own
+ * wire, transport and clock.
  */
 #ifndef INSI_GATEWAY_STREAMS_SUBSCRIBERS_H
 #define INSI_GATEWAY_STREAMS_SUBSCRIBERS_H

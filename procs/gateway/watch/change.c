@@ -6,7 +6,7 @@
 #include "procs/gateway/json/write.h"
 #include "shm/records/volatile.h"
 
-#define CHANGE_INDEX_BYTES 8 /* before each value and atomic */
+#define CHANGE_INDEX_BYTES 8 /* size of the index before each value and atomic */
 
 /* ---- records ---- */
 

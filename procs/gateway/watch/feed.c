@@ -10,7 +10,7 @@
 #include "procs/gateway/watch/reader.h"
 #include "procs/gateway/watch/walk.h"
 
-#define FEED_RETRY_MS 1000      /* after an error */
+#define FEED_RETRY_MS 1000      /* retry delay after an error */
 #define FEED_POLL_NS 1000000ull /* interval between two reads of changes without watchers */
 #define FEED_KEEP_BYTES (64u << 10)
 

@@ -1,5 +1,5 @@
-/* feed.h - brings the changes of a worker's map (shm/records/changes.h) to the watchers of this gateway
- * process, and wakes long polls.
+/* feed.h - brings the changes of a worker's map (shm/records/changes.h) to the watchers of this
+ * gateway process, and wakes long polls.
  *
  * A watcher is a subscriber (subscribers.h) whose frames come from a feed instead of the events
  * worker. subscribers.c handles its socket, pings, slow clients and deleted API keys; the feed

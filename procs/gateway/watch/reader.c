@@ -28,7 +28,7 @@ struct reading { /* a step of a reader */
     uint64_t expired_due; /* the reader's next one, if the step succeeds */
     bool has_expired;     /* the step has read all that has expired by now */
     uint64_t bytes;       /* total size of the frames */
-    struct slice key;     /* for reading_on_group */
+    struct slice key;     /* the key for reading_on_group */
     bool is_done;         /* later changes are read only for parts that are merging */
     bool is_too_long;     /* that further reading has used up merge_budget */
 };

@@ -19,7 +19,7 @@ uint64_t feed_cluster_time_ms(const struct feed *feed)
 
 struct feed_visit {
     struct feed *feed;
-    uint64_t generation, applied_index; /* before the transaction */
+    uint64_t generation, applied_index; /* both were read before the transaction */
     feed_visit_fn *call;
     void *arg;
 };

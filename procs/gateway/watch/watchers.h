@@ -63,7 +63,8 @@ static inline struct watcher *watchers_find(const struct table *all, uint64_t nu
 }
 
 #define FEED_NEVER UINT64_MAX
-#define FEED_JSON_BYTES (6 * (size_t)LIMIT_ENTRY_BYTES) /* without the head: \u0001 is one byte */
+/* Maximum JSON size without the head. One byte may become \u0001. */
+#define FEED_JSON_BYTES (6 * (size_t)LIMIT_ENTRY_BYTES)
 #define FEED_HEAD_BYTES 256
 #define FEED_STEP_BYTES (1u << 20) /* frame bytes per step; a step completes its index */
 
@@ -103,7 +104,7 @@ struct feed {
     void *arg;
     struct timer timer;
 
-    struct table watchers; /* without long polls */
+    struct table watchers; /* all watchers except long polls */
     struct watcher_queue queues[WATCHER_STATE_COUNT];
     struct groups groups;
     struct reader readers[READER_COUNT];
@@ -153,7 +154,7 @@ uint64_t expiry_due_now(const struct feed *feed);
 struct feed_state { /* the state that a read transaction sees */
     const struct map *map;
     MDB_txn *txn;
-    uint64_t index;  /* everything up to it */
+    uint64_t index;  /* the state has everything up to this index */
     uint64_t from;   /* changes after it are retained */
     uint64_t now_ms; /* feed_cluster_time_ms */
 };

@@ -65,7 +65,7 @@ struct applier {
     struct usage usage;             /* use and limits of scopes */
     struct part part;               /* this worker's part of the last entry */
     MDB_txn *txn;                   /* NULL: none is open */
-    uint64_t last_index;            /* applied, including the open transaction */
+    uint64_t last_index;            /* last applied index, including the open transaction */
     uint64_t last_stamp_ms;         /* stamp of the last entry; 0: none since the map was opened */
     uint64_t state_hash;            /* hash of the state at last_index */
     uint32_t level;            /* the cluster's at last_index (docs/internals/architecture.md) */

@@ -63,7 +63,7 @@ struct apply_effects {
     unsigned deferred_count, deferred_capacity;
     struct buf deferred_details;
     size_t kept_bytes;                         /* stored bytes that are written again */
-    size_t change_bytes;                       /* reported for watchers */
+    size_t change_bytes;                       /* bytes of the changes reported for watchers */
     size_t jobs, job_bytes, largest_job_bytes; /* jobs created by its events in consumer groups */
     bool needs_finish;                         /* it has left work for the hook finish */
     /* The parts of kept_bytes and deferred_details that count toward no limit of a transaction. */
@@ -109,8 +109,8 @@ int apply_command(const struct apply_context *context, worker_apply_fn *apply, v
 
 /* ---- for commands ---- */
 
-/* Call after each write of a value, a counter or a cache entry, for watchers (shm/records/changes.h). Fills
- * in the index. Borrows nothing. E_IO, E_CORRUPT. */
+/* Call after each write of a value, a counter or a cache entry, for watchers
+ * (shm/records/changes.h). Fills in the index. Borrows nothing. E_IO, E_CORRUPT. */
 int apply_report_change(const struct apply_context *context, struct change *change);
 
 /* Replaces data that are borrowed from the map by a copy at the end of the buffer, so that they can

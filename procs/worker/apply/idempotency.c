@@ -12,7 +12,7 @@
 
 #define IDEMPOTENCY_FIRST_CAPACITY 64
 #define IDEMPOTENCY_KEY_BYTES 8
-#define IDEMPOTENCY_NAME_BYTES (IDEMPOTENCY_HASH_BYTES + 4) /* with a holder */
+#define IDEMPOTENCY_NAME_BYTES (IDEMPOTENCY_HASH_BYTES + 4) /* size of a hash with a holder */
 #define IDEMPOTENCY_KEEP_BYTES (16u << 10)
 
 struct idempotency_result {

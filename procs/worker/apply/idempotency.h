@@ -39,7 +39,7 @@ struct idempotency {
     struct remembered_use use;
     struct table holders;
     struct buf pending;                       /* a record that is not in the map yet */
-    uint64_t pending_index, pending_stamp_ms; /* from that record's first result */
+    uint64_t pending_index, pending_stamp_ms; /* index and stamp of that record's first result */
 };
 
 int idempotency_load(struct idempotency *idempotency, const struct map *map, MDB_txn *txn);

@@ -10,7 +10,8 @@
 #include "ipc/popped.h"
 #include "procs/worker/apply/slots.h"
 
-#define ONCE_INDEX_BYTES 8 /* before the lost ids in the detail of an ack, nack or extend */
+/* The index before the lost ids in the detail of an ack, nack or extend. */
+#define ONCE_INDEX_BYTES 8
 #define ONCE_BRIEF_BYTES (ONCE_INDEX_BYTES + (LIMIT_BATCH_ITEMS + CHAR_BIT - 1) / CHAR_BIT)
 
 _Static_assert(ONCE_BRIEF_BYTES <= IDEMPOTENCY_SMALL_BYTES, "rule 5");

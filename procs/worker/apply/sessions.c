@@ -55,7 +55,7 @@ struct session {
 
     bool is_dirty; /* on the list of changed sessions */
     LIST_ENTRY(session) in_dirty;
-    uint64_t stored_floor, stored_last_used; /* from before it became dirty */
+    uint64_t stored_floor, stored_last_used; /* the values before the session became dirty */
 };
 
 struct session_undo { /* a slot's content before the open transaction changed it */

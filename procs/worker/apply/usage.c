@@ -12,8 +12,8 @@
 #include "shm/records/volatile.h"
 
 #define USAGE_ID_BYTES 8
-#define USAGE_RECORD_BYTES 40 /* for LMDB's own bytes, and pages that are not full */
-#define USAGE_INDEX_BYTES 64  /* for a second record that refers to this one */
+#define USAGE_RECORD_BYTES 40 /* overhead for LMDB's own bytes, and pages that are not full */
+#define USAGE_INDEX_BYTES 64  /* overhead for a second record that refers to this one */
 #define USAGE_MARK_BYTES 1    /* records of this size, in "later", hold no data and are free */
 
 _Static_assert(COMMAND_LIMITS_BYTES == QUOTA_KINDS * sizeof(uint64_t), "one for each kind");

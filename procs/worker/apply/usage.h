@@ -1,5 +1,5 @@
-/* usage.h - counts the bytes of each scope in a worker's map (shm/records/quota.h), and decides whether a
- * write fits the scope's limit.
+/* usage.h - counts the bytes of each scope in a worker's map (shm/records/quota.h), and decides
+ * whether a write fits the scope's limit.
  *
  * Counting. The map reports every change of a record in the databases of usage_sources (usage.c),
  * so no command can forget to count. Only bytes outside the map need usage_charge and
@@ -20,7 +20,7 @@
 #include "procs/worker/apply/apply.h"
 #include "shm/records/quota.h"
 
-#define USAGE_ACCOUNTS 64       /* in memory; each has a bit in `loaded` and `changed` */
+#define USAGE_ACCOUNTS 64       /* accounts in memory; each has a bit in `loaded` and `changed` */
 #define USAGE_STEP_RECORDS 4096 /* per step of the backfill */
 
 struct usage_account {

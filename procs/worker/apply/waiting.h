@@ -10,8 +10,8 @@
  * command that began to wait or its last renewal, whichever is later. So the commands of a dead
  * gateway soon stop taking anything.
  *
- * shm/records/waiters.h has the records. A line is named by a number that is never used again. Functions
- * return 0, E_IO or E_CORRUPT unless stated otherwise.
+ * shm/records/waiters.h has the records. A line is named by a number that is never used again.
+ * Functions return 0, E_IO or E_CORRUPT unless stated otherwise.
  */
 #ifndef INSI_PROCS_WORKER_APPLY_WAITING_H
 #define INSI_PROCS_WORKER_APPLY_WAITING_H

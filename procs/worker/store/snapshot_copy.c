@@ -18,7 +18,7 @@
 /* One transaction reads this much, in a millisecond or less. The thread then pauses. */
 #define COPY_STEP_BYTES (256u << 10)
 #define COPY_LAG_BYTES (4ull * COPY_STEP_BYTES)
-#define COPY_WAIT_NS NS_PER_MS     /* while the worker still copies a large old record */
+#define COPY_WAIT_NS NS_PER_MS     /* pause while the worker still copies a large old record */
 #define COPY_SUM_SPEED (64u << 20) /* bytes a second, at least; the file is usually cached */
 
 /* Raft logs once that there is no space. If the folder is missing, the snapshot was abandoned in

@@ -1,8 +1,9 @@
 /* snapshot_copy.h - copies the map into a file while the worker continues to apply.
  *
  * A helper's thread reads the state in short steps (shm/map/map_copy.h), builds a map with full
- * pages from it (shm/map/map_build.h), and writes that to the disk piece by piece (base/os/spool.h).
- * The checksum is computed when the file is complete, because LMDB writes its first page last.
+ * pages from it (shm/map/map_build.h), and writes that to the disk piece by piece
+ * (base/os/spool.h). The checksum is computed when the file is complete, because LMDB writes its
+ * first page last.
  */
 #ifndef INSI_PROCS_WORKER_STORE_SNAPSHOT_COPY_H
 #define INSI_PROCS_WORKER_STORE_SNAPSHOT_COPY_H

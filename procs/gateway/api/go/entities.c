@@ -156,7 +156,7 @@ struct go_walk {
 };
 
 struct go_list {
-    struct go_walk before, after; /* this step */
+    struct go_walk before, after; /* the walk before and after this step */
     struct go_entity entities[GO_STEP_ENTITIES];
     unsigned count;
     struct buf out;
