@@ -2,8 +2,8 @@
  *
  * Leases, timeouts and intervals use boot time (CLOCK_BOOTTIME) in ns since boot. It includes
  * suspend and never jumps. Wall time is for people and for the start of cluster time; it may jump.
- * Cluster time is on the board (shm/pages/board.h). All processes of a node must run in the same time
- * namespace. Only clock_boot_id can fail: without a clock, the process aborts.
+ * Cluster time is on the board (shm/pages/board.h). All processes of a node must run in the same
+ * time namespace. Only clock_boot_id can fail: without a clock, the process aborts.
  */
 #ifndef INSI_BASE_CLOCK_H
 #define INSI_BASE_CLOCK_H

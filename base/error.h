@@ -71,7 +71,7 @@ enum error {
     ERROR_LIST(X)
 #undef X
 };
-#define E_WAIT_OVER E_QUEUE_EMPTY /* its name where the waiter may be one for a lock */
+#define E_WAIT_OVER E_QUEUE_EMPTY /* the same code, where the waiter may wait for a lock */
 
 /* Returns the text of a code, or "unknown error" for an unknown number. The string is static. */
 const char *error_text(int code);

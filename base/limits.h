@@ -28,9 +28,9 @@
 #define LIMIT_QUEUE_RUNS_MS (31ull * 24 * 3600 * 1000) /* keep_runs; 400 BAD_REQUEST */
 
 /* What a batch of jobs keeps of its failed parts. They are a part of the log's format. */
-#define LIMIT_BATCH_FAILURES 10000      /* it only counts the others */
-#define LIMIT_BATCH_VALUE_BYTES 1024    /* of each value */
-#define LIMIT_BATCH_BULK_VALUE_BYTES 64 /* of a part that was cancelled or purged */
+#define LIMIT_BATCH_FAILURES 10000      /* a batch only counts further failures */
+#define LIMIT_BATCH_VALUE_BYTES 1024    /* bytes kept of each value */
+#define LIMIT_BATCH_BULK_VALUE_BYTES 64 /* the same for a part that was cancelled or purged */
 
 /* The headers of a job; 400 BAD_REQUEST. They travel and are stored as a JSON object, in which a
  * byte takes up to six, and each header six more. */
@@ -39,7 +39,7 @@
 #define LIMIT_JOB_HEADERS_BYTES 8192 /* all names and values */
 #define LIMIT_JOB_HEADERS_JSON_BYTES (6 * (LIMIT_JOB_HEADERS_BYTES + LIMIT_JOB_HEADERS) + 1)
 
-#define LIMIT_TOPICS 16 /* of a subscription, a token or a consumer group; 400 BAD_REQUEST */
+#define LIMIT_TOPICS 16 /* topics per subscription, token or consumer group; 400 BAD_REQUEST */
 #define LIMIT_TOKEN_TOPICS_BYTES 2048 /* all topics of a token; 400 BAD_REQUEST */
 #define LIMIT_TOKEN_SUBJECT_BYTES 128 /* 400 BAD_REQUEST */
 #define LIMIT_TOKEN_LIFE_MS 86400000ull

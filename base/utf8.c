@@ -1,7 +1,7 @@
 /* utf8.c - see utf8.h. Every value in a response passes here, so the check uses vectors. */
 #include "base/utf8.h"
 
-#define UTF8_TAIL_BYTES 3 /* after the first byte of a character, at most */
+#define UTF8_TAIL_BYTES 3 /* the most bytes that follow the first one of a character */
 #define UTF8_VECTOR_BYTES ((size_t)16)
 #define UTF8_BLOCK_BYTES (4 * UTF8_VECTOR_BYTES)
 

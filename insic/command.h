@@ -48,9 +48,9 @@ struct insic_command {
 
     const char *path;                                /* "/set" */
     struct command_field fields[COMMAND_FIELDS_MAX]; /* POST fields; if none: a GET of a key */
-    json_int_t level;                                /* that the call needs; 0: any */
-    const char *prints;                              /* a member of the response; NULL: "OK" */
-    json_type type;                                  /* its type: JSON_STRING, JSON_INTEGER */
+    json_int_t level;   /* the cluster level that the call needs; 0: any */
+    const char *prints; /* a member of the response; NULL: "OK" */
+    json_type type;     /* its type: JSON_STRING, JSON_INTEGER */
     /* Messages for 404 NOT_FOUND and 409 CONFLICT, with '%' for the first argument. NULL: print the
      * message of the server. */
     const char *missing, *conflict;

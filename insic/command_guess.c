@@ -10,7 +10,7 @@
 /* Words of the libraries and of other tools, which no rule of spelling would find. */
 static const struct guess_synonym {
     const char *typed, *first;
-    const char *second; /* unless the user has typed one that fits */
+    const char *second; /* the second word, unless the user has typed one that fits */
 } guess_synonyms[] = {
     {"counter", "atomic", "get"},  {"counters", "atomic", "iterate"},
     {"incr", "atomic", "add"},     {"keys", "iterate", "prefix"},

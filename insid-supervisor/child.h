@@ -36,7 +36,7 @@ struct child {
     enum proc_control scrub_result; /* the last of them */
     char reason[PROC_REASON_BYTES]; /* why the last of the failed starts failed */
     bool is_confined;               /* the setting at the start of the current process */
-    struct confinement confinement; /* what the system offers for that */
+    struct confinement confinement; /* what the system offers to confine the process */
 };
 
 void child_init(struct child *child, enum proc proc, unsigned index);

@@ -8,7 +8,7 @@
 
 struct confining {
     bool is_known;              /* false until the first confined worker starts */
-    struct confinement offered; /* by the system */
+    struct confinement offered; /* what the system offers */
 };
 
 /* Call before child_start: sets child->is_confined and child->confinement by the current setting.

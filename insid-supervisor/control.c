@@ -34,7 +34,7 @@ struct control_client {
     uint64_t silent_until_ms;
     char worker[CONTROL_REQUEST_BYTES]; /* the worker to restart */
     unsigned child, starts;             /* the awaited worker, and its starts at the request */
-    unsigned scrubs;                    /* its answers at the request */
+    unsigned scrubs;                    /* the worker's count of scrub answers at the request */
 };
 
 struct control {

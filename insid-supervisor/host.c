@@ -18,7 +18,8 @@
 #include "insid-supervisor/children.h"
 #include "insid-supervisor/supervise.h"
 
-#define HOST_STOP_MS 12000 /* then the node's insid is killed; its own limit is ten seconds */
+/* After this long, the node's insid is killed; its own limit is ten seconds. */
+#define HOST_STOP_MS 12000
 
 struct host_node {
     const char *id;

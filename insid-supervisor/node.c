@@ -27,8 +27,8 @@
 #include "shm/pages/rate.h"
 #include "shm/pages/traffic.h"
 
-#define NODE_DYING_MS 500      /* for a killed insid to disappear */
-#define NODE_LEFTOVER_MS 10000 /* for its workers to disappear */
+#define NODE_DYING_MS 500      /* the wait for a killed insid to disappear */
+#define NODE_LEFTOVER_MS 10000 /* the wait for its workers to disappear */
 #define NODE_ALARM_US 50000    /* interval between checks of the time while waiting for a lock */
 
 static void node_close(int *fd)
@@ -363,7 +363,7 @@ static const char *node_make_counters(const struct node *node)
     struct subscriber_count *seats;
     struct traffic *traffic;
 
-    (void)unlink(paths->rate); /* those of a killed insid may have counted for other data */
+    (void)unlink(paths->rate); /* the files of a killed insid may have counted for other data */
     (void)unlink(paths->seats);
     (void)unlink(paths->traffic);
     if (rate_open(&rate, paths->rate) != 0)

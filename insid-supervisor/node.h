@@ -18,7 +18,8 @@ struct node {
                             have exited */
     int shm_fd; /* the locked folder on tmpfs; a separate lock, because containers with different
                     data may share the tmpfs; -1: not locked */
-    /* Arguments of raft that say how a new cluster begins (base/model/proc.h), up to the first NULL. */
+    /* Arguments of raft that say how a new cluster begins (base/model/proc.h), up to the first
+     * NULL. */
     char *founding[PROC_FOUNDING_ARGUMENTS];
     int backup_fd; /* raft's PROC_FD_BACKUP or PROC_FD_REPORT; borrowed; -1: none */
     unsigned gateway_count;

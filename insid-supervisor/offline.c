@@ -12,7 +12,8 @@
 #include "insid-supervisor/child.h"
 #include "insid-supervisor/rescue_guard.h"
 
-/* So the node can use what --resolve creates, and --diagnose meets the node's own permissions. */
+/* Runs as the folder's owner, so that the node can use what --resolve creates, and --diagnose meets
+ * the node's own permissions. */
 static int offline_become_owner(const struct stat *folder)
 {
     if (geteuid() != 0 || folder->st_uid == 0 || user_become_owner(folder) == 0)

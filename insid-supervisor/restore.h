@@ -1,7 +1,8 @@
 /* restore.h - what insid does before a node starts with --restore, --rescue or --found-anew.
  *
  * The work needs the peers' protocol and LMDB, so insi-raft does it: insid runs it alone and waits
- * for its end (base/model/proc.h). It asks the other nodes, and for --restore it fills the node's folder.
+ * for its end (base/model/proc.h). It asks the other nodes, and for --restore it fills the node's
+ * folder.
  */
 #ifndef INSI_SUPERVISOR_RESTORE_H
 #define INSI_SUPERVISOR_RESTORE_H

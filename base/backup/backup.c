@@ -13,7 +13,7 @@
 #include "base/model/proc.h"
 
 #define BACKUP_MAGIC_BYTES 8
-#define BACKUP_FIRST_BYTES 24 /* before the list of files */
+#define BACKUP_FIRST_BYTES 24 /* bytes before the list of files */
 #define BACKUP_ROW_BYTES (BACKUP_NAME_BYTES + 8)
 #define BACKUP_READ_BYTES (1u << 20)
 #define BACKUP_MANIFEST_BYTES (1u << 20) /* far more than any release writes */

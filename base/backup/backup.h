@@ -61,7 +61,8 @@ int backup_check_add(struct backup_check *check, struct slice bytes);
 /* Ends the check, also after an error. E_TRUNCATED: bytes are missing. E_CORRUPT: bytes have
  * changed. E_INVALID: they have not, but a file was damaged before. */
 int backup_check_end(struct backup_check *check);
-void backup_check_free(struct backup_check *check); /* instead of that, or after it */
+/* Call it instead of backup_check_end, or after it. */
+void backup_check_free(struct backup_check *check);
 
 /* Reads and checks a whole file. Calls progress after each piece, unless it is NULL. E_IO with
  * errno, or an error of the functions above. */

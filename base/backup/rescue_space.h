@@ -8,8 +8,8 @@
 #include <stdint.h>
 
 struct rescue_sizes {
-    uint64_t snapshot_bytes; /* of the snapshot or backup that the node begins with */
-    uint64_t log_bytes;      /* of the entries that it replays */
+    uint64_t snapshot_bytes; /* the snapshot or backup that the node begins with */
+    uint64_t log_bytes;      /* the entries that the node replays */
     uint64_t data_bytes;     /* the most that the data takes up to the point */
 };
 

@@ -143,7 +143,7 @@ struct config_reading {
     enum config_role role;
     const char *node; /* the node that starts; NULL: any of the file */
     bool all_here;    /* all nodes run on this machine */
-    bool is_found;    /* in CONFIG_SYSTEM_FILE: relative paths would depend on who reads it */
+    bool is_found; /* the file is CONFIG_SYSTEM_FILE: relative paths would depend on the reader */
 };
 
 #define CONFIG_SYSTEM_FILE "/etc/insi/cluster.yaml" /* the last place that is searched */

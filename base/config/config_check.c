@@ -285,7 +285,7 @@ void config_settle(const struct config_reader *reader, struct config *config)
 void config_check(struct config_reader *reader, const struct config *config)
 {
     config_check_bindings(reader, config);
-    if (reader->reading->role != CONFIG_FOR_WORKER) /* its text names all addresses */
+    if (reader->reading->role != CONFIG_FOR_WORKER) /* a worker's text names all addresses */
         config_check_addresses(reader, config);
     config_check_reach(reader, config);
     config_check_leader(reader, config);

@@ -9,7 +9,7 @@
 #include "base/config/config_table.h"
 #include "base/config/config_yaml.h"
 
-#define PLACES_ERRORS_MAX 100 /* then the rest of the text is ignored */
+#define PLACES_ERRORS_MAX 100 /* after this many errors, the rest of the text is ignored */
 
 struct places {
     struct config *config;

@@ -367,7 +367,7 @@ bool config_store(struct config_reader *reader, const struct setting *setting, v
     unsigned line = node ? (unsigned)node->start_mark.line + 1 : 0;
     void *out = (char *)base + setting->offset;
     if (setting->kind == SETTING_ORIGINS) {
-        CHECK(node); /* it has no default */
+        CHECK(node); /* this setting has no default */
         return config_store_origins(reader, setting, out, path, node);
     }
     if (node && node->type != YAML_SCALAR_NODE) {

@@ -33,7 +33,8 @@
 #define PATH_FILLED_IN "variables"
 #define PATH_ROOT_SCOPE "root-scope" /* in the node's folder: insid-supervisor/root_scope.h */
 #define PATH_ASIDE "aside"           /* in the node's folder, but no part of its data */
-#define PATH_RESOLVING "resolving-"  /* and the choice: insid --resolve has begun, and not ended */
+/* The choice follows this prefix. A mark: insid --resolve has begun, and not ended. */
+#define PATH_RESOLVING "resolving-"
 
 struct node_paths {
     char data[PATH_BYTES]; /* <dataDir>/<node> */

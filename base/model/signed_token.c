@@ -7,7 +7,7 @@
 #include "base/model/topics.h"
 
 #define SIGNED_TOKEN_PREFIX "insi_t1."
-#define SIGNED_TOKEN_VISITOR_PREFIX "insi_t2." /* of the same length */
+#define SIGNED_TOKEN_VISITOR_PREFIX "insi_t2." /* both prefixes have the same length */
 #define SIGNED_TOKEN_VISITOR_LABEL "visitor"   /* so that no id is a part of a signature */
 #define SIGNED_TOKEN_KEY_LABEL "insi signed token key 1"
 #define SIGNED_TOKEN_HEAD_BYTES (TOKEN_ID_BYTES + 8 + 1) /* the claims that come first */

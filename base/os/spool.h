@@ -29,12 +29,12 @@
 
 struct spool_options {
     const char *path;
-    bool stays_cached;      /* it will be read soon */
-    bool is_mapped;         /* it will be changed through memory, so it is cached in single pages */
-    bool appends;           /* an existing file is continued at its end; else there must be none */
-    bool follows;           /* others write an existing file from its start (spool_follow) */
-    bool is_background;     /* it is not urgent */
-    uint64_t reserve_bytes; /* must stay free on the file system, else E_STORAGE_FULL */
+    bool stays_cached; /* the file will be read soon */
+    bool is_mapped; /* the file will be changed through memory, so it is cached in single pages */
+    bool appends;   /* an existing file is continued at its end; else there must be none */
+    bool follows;   /* others write an existing file from its start (spool_follow) */
+    bool is_background;         /* the file is not urgent */
+    uint64_t reserve_bytes;     /* must stay free on the file system, else E_STORAGE_FULL */
     uint64_t preallocate_bytes; /* allocated at once; spool_sync frees what was not needed */
 };
 

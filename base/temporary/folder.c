@@ -21,9 +21,9 @@
 
 #define FOLDER_POLL_MS 10
 #define FOLDER_MARGIN_BYTES (32u << 20) /* what a fast disk takes between two polls */
-#define FOLDER_FLOOR_POLLS 50           /* between two searches for nodes */
-#define FOLDER_LOCK_MS 1000             /* for the keeper of an owner that has just ended */
-#define FOLDER_DYING_MS 10000           /* for killed processes to disappear */
+#define FOLDER_FLOOR_POLLS 50           /* polls between two searches for nodes */
+#define FOLDER_LOCK_MS 1000   /* the wait for the keeper of an owner that has just ended */
+#define FOLDER_DYING_MS 10000 /* the wait for killed processes to disappear */
 
 #define FOLDER_TESTS_NAME "insi-test."
 #define FOLDER_TESTS_RANDOM "XXXXXX"

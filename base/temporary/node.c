@@ -24,7 +24,7 @@
 #define TEMPORARY_NAME "u"
 #define TEMPORARY_POLL_MS 100
 #define TEMPORARY_PROOF_MS 2000 /* a source's log-end lags by a second */
-#define TEMPORARY_SILENCE_S 300 /* within a backup */
+#define TEMPORARY_SILENCE_S 300 /* the longest silence within a backup */
 #define TEMPORARY_LOG_BYTES (4u << 20)
 #define TEMPORARY_TESTS_POLL_MS 10
 #define TEMPORARY_TESTS_START_S 60

@@ -26,8 +26,10 @@ struct temporary_node {
 
     uint64_t before; /* the prepared state has the writes below this index */
     char date[CLOCK_RFC3339_BYTES];
-    char reason[TEMPORARY_WORD_BYTES]; /* of rescue_refused (base/backup/rescue.h), or "" */
-    uint64_t last_index; /* of a source that has no write at or after the time; else 0 */
+    /* The reason in rescue_refused (base/backup/rescue.h), or "". */
+    char reason[TEMPORARY_WORD_BYTES];
+    /* The source's last index, if it has no write at or after the time; else 0. */
+    uint64_t last_index;
     char problem[LOG_LINE_BYTES];
 
     uint16_t port; /* for HTTP, on 127.0.0.1 */

@@ -67,7 +67,7 @@ static void chores_start(struct archive_chores *chores, uint64_t date_ms)
     archive_chores_cancel(chores);
     chores->is_pruning = chores->wants_prune;
     chores->wants_prune = false;
-    /* That may take hours, and no alert knows an archive before its first backup. */
+    /* A backup may take hours, and no alert knows an archive before its first backup. */
     if (!chores->is_pruning && !archive_store_is_whole(chores->store))
         print_note("Waiting for a backup; until it is saved, new writes cannot be restored");
     if (!chores->is_pruning)
@@ -123,7 +123,8 @@ static int chores_identify_backup(struct archive_chores *chores)
     return error;
 }
 
-/* It waits for the entries up to its index, because a restarted archiver continues after it. */
+/* A backup waits for the entries up to its index, because a restarted archiver continues after
+ * it. */
 static void chores_name_backup(struct archive_chores *chores, uint64_t date_ms)
 {
     struct archive_store *store = chores->store;

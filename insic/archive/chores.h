@@ -21,7 +21,7 @@ struct archive_chores {
     bool has_failed; /* any chore so far */
     pid_t child;     /* 0: none */
     bool is_pruning;
-    uint64_t downloaded_index;          /* of a backup that waits for its name; 0: none */
+    uint64_t downloaded_index;          /* the index of a backup that waits for its name; 0: none */
     uint64_t backup_due_ms, gap_due_ms; /* boot time: no backup before, and none for a gap */
     uint64_t retry_ms;
 };

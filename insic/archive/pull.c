@@ -11,7 +11,7 @@
 #include "insic/text/print.h"
 
 #define PULL_SILENCE_MS 2000
-#define PULL_TIMEOUT_MS 60000 /* for a response that trickles */
+#define PULL_TIMEOUT_MS 60000 /* the limit for a response that trickles */
 /* Only the node that was asked last keeps entries, so it gets more chances before a gap. */
 #define PULL_CUT_ROUNDS 3
 #define PULL_NEVER_COPIED_S 1 /* the earliest date that a node notes, so that the alert fires */
@@ -19,7 +19,7 @@
 struct pull_round { /* what the nodes that did not continue the archive have answered */
     bool is_denied, is_lower;
     unsigned cut_logs;
-    struct archive_head longest; /* of the log that begins first among those */
+    struct archive_head longest; /* the head of the cut log that begins first */
 };
 
 /* Adds to the problems of this round, and returns the error. */

@@ -15,7 +15,7 @@ struct archive_pull {
     struct archive_store *store;
     bool awaits_copy; /* report only what has been copied off-site */
 
-    struct archive_head head; /* of the last response that was accepted */
+    struct archive_head head; /* the head of the last response that was accepted */
     bool was_lower;           /* the last call has seen a commit index below the archive's end */
     unsigned cut_rounds;      /* calls in a row that have found only logs that begin too late */
     char problem[CLIENT_PROBLEM_BYTES];

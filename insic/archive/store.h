@@ -24,13 +24,13 @@ struct archive_store {
     uint64_t unbroken_from;     /* no entry is missing from here to the end */
     struct archive_file backup; /* the newest; zeros: none */
     uint64_t backup_bytes;
-    uint64_t log_bytes;   /* since that backup */
+    uint64_t log_bytes;   /* bytes of log since that backup */
     uint64_t list_due_ms; /* boot time: when to check for removed log files */
     /* When it was opened: the dates of its first two backups and of its newest file; 0: none. */
     uint64_t oldest_ms, second_ms, newest_ms;
 
     char log_part[ARCHIVE_PATH_BYTES], backup_part[ARCHIVE_PATH_BYTES];
-    int fd; /* of log_part; -1: all entries are synced */
+    int fd; /* the open log_part; -1: all entries are synced */
     struct hash_sum *sum;
     uint64_t part_bytes, part_date_ms;
 };

@@ -21,7 +21,7 @@
 #include "base/os/file.h"
 #include "insic/text/print.h"
 
-#define CHILD_TERM_MS 1000 /* after the end of the command */
+#define CHILD_TERM_MS 1000 /* the time from the end of the command to SIGTERM */
 #define CHILD_POLL_MS 10   /* only the end of a direct child sends a signal */
 #define CHILD_PATH_BYTES 64
 #define CHILD_WAKE SIGALRM /* sent by the timer, by child_wake, and when the guard dies */
@@ -40,16 +40,16 @@ struct child_list {
 static struct {
     pid_t guard;
     sigset_t awaited; /* the signals for commands, SIGCHLD and CHILD_WAKE */
-    sigset_t mask;    /* with which insic was started */
+    sigset_t mask;    /* the signal mask with which insic was started */
     timer_t timer;    /* in boot time, which includes the time for which the machine is suspended */
     char children[CHILD_PATH_BYTES]; /* the file that lists the children of this process */
     /* Children that the guard had from the program before exec, such as tee in "> >(tee log)". */
     struct child_list inherited;
     struct child_list keepers; /* used by the guard of a pool */
-    void (*finish)(void *arg); /* of child_at_exit; NULL: none */
+    void (*finish)(void *arg); /* the function given to child_at_exit; NULL: none */
     void *finish_arg;
 
-    bool is_in_pool; /* as a keeper */
+    bool is_in_pool; /* this process is a keeper of a pool */
     _Atomic bool is_stopping;
     uint64_t end_ms; /* when CHILD_END came; 0: it has not */
 } child_self;
@@ -186,8 +186,8 @@ void child_unblock(int signal)
     CHECK(pthread_sigmask(SIG_SETMASK, &mask, NULL) == 0);
 }
 
-/* To the main thread, so that it is not merged with a signal of the timer, which the next
- * timer_settime may withdraw. */
+/* The signal goes to the main thread, so that it is not merged with a signal of the timer, which
+ * the next timer_settime may withdraw. */
 void child_wake(void)
 {
     CHECK(tgkill(getpid(), getpid(), CHILD_WAKE) == 0);

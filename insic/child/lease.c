@@ -8,7 +8,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 
-#define LEASE_PAUSE_MS 200 /* after a renewal that failed */
+#define LEASE_PAUSE_MS 200 /* the pause after a renewal that failed */
 
 /* Fractions of the time to live: after the last renewal, and before the end of the lease. */
 #define LEASE_RENEWS_AFTER(ttl_ms) ((ttl_ms) / 3)

@@ -294,10 +294,10 @@ struct jobs_change {
     const char *key, *to;
     bool is_retry;
     uint64_t done;
-    json_int_t delayed, leased;            /* jobs that a move of all ready ones leaves */
-    uint64_t blocked;                      /* at its start; afterwards, those that it leaves */
-    uint64_t skipped;                      /* by the last call, because they have no origin */
-    char first_skipped[JOB_ID_TEXT_BYTES]; /* by any call; "": none */
+    json_int_t delayed, leased; /* jobs that a move of all ready ones leaves */
+    uint64_t blocked; /* blocked jobs at the start; afterwards, those that the change leaves */
+    uint64_t skipped; /* jobs skipped by the last call, because they have no origin */
+    char first_skipped[JOB_ID_TEXT_BYTES]; /* the first job that any call has skipped; "": none */
 };
 
 /* A move within one queue makes jobs ready. */
@@ -426,7 +426,7 @@ static int jobs_move_all(struct jobs_change *change)
     return jobs_move_first(change, count - change->done);
 }
 
-/* It reports no errors, because the token may lack the right to list queues. */
+/* Reports no errors, because the token may lack the right to list queues. */
 static void jobs_point_to_dead_letters(const struct jobs_change *change)
 {
     json_t *queue = NULL, *refusal = NULL;

@@ -28,7 +28,7 @@ struct reconcile {
     struct http_answer probes[LIMIT_NODES]; /* this round's responses, indexed by target */
     bool was_member[LIMIT_NODES];           /* in any round, by target */
     bool is_off;                         /* in this round, --if-up has found nothing that listens */
-    bool has_removed;                    /* in this round, so another one follows */
+    bool has_removed;                    /* this round removed a member, so another one follows */
     char obstacle[RECONCILE_TEXT_BYTES]; /* why this round has not finished */
     char last_obstacle[RECONCILE_TEXT_BYTES]; /* the one that was reported last */
 };

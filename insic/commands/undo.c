@@ -27,7 +27,7 @@ struct undo {
     char local_source[PATH_BYTES];
     int backup_fd;           /* the source, as root has opened it, until insic exits; 0: none */
     json_int_t before_index; /* 0: it is not known yet */
-    json_int_t last_index;   /* of the cluster, when the command began */
+    json_int_t last_index;   /* the cluster's last index when the command began */
     struct copy settings;    /* for each run */
     struct temporary_node node;
     const char *step; /* for the progress */
@@ -121,7 +121,8 @@ static int undo_find_source(struct undo *undo)
 
 /* ---- the user ---- */
 
-/* As in a container, whose volume may belong to any user of the host. */
+/* Whether root owns the folder of a node, as in a container, whose volume may belong to any user of
+ * the host. */
 static bool undo_has_node_of_root(const struct config *config)
 {
     char node[PATH_BYTES], lock[PATH_JOIN_BYTES];

@@ -22,10 +22,10 @@ enum copy_cache_pass { COPY_CACHE_COUNT, COPY_CACHE_UNEVICTABLE, COPY_CACHE_EVIC
 
 struct copy_cache {
     struct copy *copy;
-    json_int_t space_bytes; /* until the bound; may be negative */
-    json_int_t spare_bytes; /* that the server evicts for unevictable entries */
+    json_int_t space_bytes; /* bytes left until the bound; may be negative */
+    json_int_t spare_bytes; /* bytes that the server evicts for unevictable entries */
     json_t *calls;          /* not sent yet */
-    size_t bytes;           /* of their bodies */
+    size_t bytes;           /* the size of their bodies */
 };
 
 static json_int_t copy_cache_metric(const json_t *metrics, const char *beginning)

@@ -13,7 +13,7 @@
 #include "insic/net/url.h"
 #include "insic/text/print.h"
 
-#define DELETIONS_WRITES 1000 /* before the point */
+#define DELETIONS_WRITES 1000 /* the most writes before the point that are checked */
 #define DELETIONS_KEYS 100000 /* bounds the memory; further keys are not counted */
 
 struct deletions {

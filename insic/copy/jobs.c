@@ -29,18 +29,18 @@ struct copy_cursor {
 struct copy_jobs {
     struct copy *copy;
     const char *queue;
-    char key[LIMIT_KEY_BYTES + 1]; /* of the cursor */
+    char key[LIMIT_KEY_BYTES + 1]; /* the cursor's key */
     struct copy_cursor cursor;
     json_int_t seen;    /* jobs of the source */
     json_int_t counted; /* the first ones, which a new walk does not count again */
     json_t *batch;      /* rows of the last ones, which are not pushed yet */
-    size_t bytes;       /* of these rows */
+    size_t bytes;       /* the size of these rows */
     size_t batch_max;   /* pushes that the target takes in one transaction */
     bool may_remain;    /* the target may still have jobs of the source */
     bool is_overfull;   /* the source has more jobs than its max_length */
     bool is_overtaken;  /* somebody else has advanced the cursor */
     bool expires;       /* the target's queue has expire_after */
-    bool has_warned;    /* of final jobs */
+    bool has_warned;    /* the warning about final jobs was printed */
 };
 
 json_int_t copy_jobs_total(const json_t *row)
@@ -286,7 +286,8 @@ static int copy_jobs_send(struct copy_jobs *jobs)
     return error;
 }
 
-/* Its markers are not copied: that would turn the parts that have succeeded since into failures. */
+/* A final job's markers are not copied: that would turn the parts that have succeeded since into
+ * failures. */
 static void copy_jobs_warn_of_final(struct copy_jobs *jobs, const json_t *row)
 {
     if (jobs->has_warned || jobs->copy->subject == COPY_OF_TENANT ||

@@ -18,11 +18,11 @@
 struct copy_keys {
     struct copy *copy;
     enum copy_kind kind;
-    const char *path;    /* of its list */
+    const char *path;    /* the call that lists this kind */
     const char *details; /* "true", or NULL for a list without that parameter */
     json_t *calls;       /* not sent yet */
     json_t *rows;        /* for each call: [row] or [row, present] */
-    size_t bytes;        /* of these rows */
+    size_t bytes;        /* the size of these rows */
 };
 
 /* The cursor of a queue belongs to the copies into its own side. */

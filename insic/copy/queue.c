@@ -43,7 +43,7 @@ static int copy_queue_find(const struct copy_side *side, const char *name, json_
 }
 
 struct copy_chain {  /* a queue and its dead-letter queues, until one that has settings already */
-    json_t *rows;    /* of the source */
+    json_t *rows;    /* the source's rows */
     json_t *present; /* for each name: the target's row, or null */
     bool is_ring;
 };

@@ -9,8 +9,8 @@
 #include "insic/text/print.h"
 #include "insic/text/terminal.h"
 
-#define REPORT_KEYS 20        /* of each outcome, in text */
-#define REPORT_VALUE_BYTES 60 /* in text */
+#define REPORT_KEYS 20        /* keys that a text report lists for each outcome */
+#define REPORT_VALUE_BYTES 60 /* bytes of a value that a text report shows */
 #define REPORT_RECORD_BYTES 256
 #define REPORT_JSON_BEGIN "{\"keys\":["
 

@@ -9,7 +9,7 @@
 #include "insic/net/client.h"
 
 #define COPY_SCOPE_BYTES (2 * SCOPE_BYTES + 1)
-#define COPY_KEY_NAME "insic copy" /* of the API key with which a side reaches its scope */
+#define COPY_KEY_NAME "insic copy" /* the name of the API key with which a side reaches its scope */
 
 struct copy_side {
     struct client *client; /* its token opens the scope after copy_side_enter */
@@ -35,7 +35,8 @@ struct copy_count {
 };
 
 enum copy_subject { COPY_OF_KEYS, COPY_OF_QUEUE, COPY_OF_TENANT };
-enum copy_outcome { COPY_KEPT, COPY_OVERWRITTEN, COPY_OUTCOMES }; /* of a key that differs */
+/* What happens to a key that differs. */
+enum copy_outcome { COPY_KEPT, COPY_OVERWRITTEN, COPY_OUTCOMES };
 
 struct copy {
     /* Set by the command, with everything else zeroed. */
@@ -47,16 +48,16 @@ struct copy {
     bool is_confirmed; /* the run after that question */
 
     bool is_json;
-    bool is_again; /* it replaces a queue's cursor of another point */
+    bool is_again; /* the copy replaces a queue's cursor of another point */
     struct copy_side source, target;
     json_int_t before;       /* the source has the writes below this index */
-    uint64_t date_ms;        /* at which the source's time stands */
+    uint64_t date_ms;        /* the date at which the source's time stands */
     json_int_t target_index; /* the last write of the target, when the copy began */
     json_int_t target_level; /* 0: unknown */
     json_t *new_queues;      /* an object: those that were created before their jobs are copied */
     struct copy_count counts[COPY_KINDS];
     uint64_t differing[COPY_OUTCOMES]; /* keys, by their outcome */
-    uint64_t differing_queues;         /* that keep other settings */
+    uint64_t differing_queues;         /* queues that keep other settings */
     uint64_t cache_left_out;
     uint64_t plain_parts;        /* copied jobs that were parts of batches */
     uint64_t reverted_schedules; /* overwritten values of the libraries' schedules */

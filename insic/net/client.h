@@ -41,7 +41,7 @@ struct client {
     struct probe *probe;
     struct client_level levels[LIMIT_NODES]; /* indexed by target */
     bool has_called; /* so the next call may get a connection that has died since */
-    bool was_served; /* by the cluster, so the token and an endpoint were right */
+    bool was_served; /* the cluster has served a call, so the token and an endpoint were right */
     bool has_keys;   /* the cluster knows idempotency keys */
     bool has_slots;  /* the cluster knows slots */
     struct client_slot slot;
@@ -84,9 +84,9 @@ struct call {
     uint64_t line_ms;
     const struct buf *without_wait; /* a pop's body for when its wait is over; NULL: none */
 
-    bool may_abandon; /* it leaves a failed server even without a key; the caller recovers */
+    bool may_abandon; /* the call leaves a failed server even without a key; the caller recovers */
     bool is_urgent;   /* the caller soon tries again, so the call waits for nothing but responses */
-    bool is_read;     /* it has a body, but any server may get it again without harm */
+    bool is_read;     /* the call has a body, but any server may get it again without harm */
     bool needs_strict; /* skip older servers, which would ignore a part of it */
     bool is_strict;    /* a server must refuse the fields of `text` that it does not know */
     bool is_lenient;   /* a server may ignore the fields of `body` that it does not know */

@@ -12,7 +12,7 @@ struct download_params {
     const char *type;         /* the Content-Type of a good response; "": any */
     const char *file;         /* "-": stdout; NULL: only check_bytes gets the content */
     mode_t mode;
-    bool may_be_gone;              /* then a 404 is E_CONFLICT, and not reported */
+    bool may_be_gone;              /* if set, a 404 is E_CONFLICT, and not reported */
     uint64_t begin_ms, silence_ms; /* time limits: until the response begins, between bytes */
     /* Checks of the content, which may be NULL: for each piece, and after the last one. They return
      * 0, or an error that they have reported. E_TRUNCATED from check_end is reported here. */

@@ -18,7 +18,7 @@
 
 #define FAILOVER_SHORT_BYTES 65536u /* a body up to this size takes no time to send */
 #define FAILOVER_BYTES_PER_MS 256   /* the slowest link that longer bodies allow for */
-#define FAILOVER_PAUSE_MS 100       /* before another round */
+#define FAILOVER_PAUSE_MS 100       /* the pause before another round */
 #define FAILOVER_PROBE_MS 1000      /* a node that works answers /healthz and /readyz sooner */
 #define FAILOVER_REFUSED_PARTS 5    /* a probe after a refusal gets one such part of --timeout */
 
@@ -31,19 +31,19 @@ struct failover {
     const struct call *call;
     const struct buf *body;
     const struct condition_checks *checks;
-    bool uses_checks;                      /* in place of body */
+    bool uses_checks;                      /* checks->body replaces body */
     char key[2 * CLIENT_NAME_BYTES + 1];   /* "": the call takes none */
     char slot[2 * CLIENT_NAME_BYTES + 22]; /* "<name>:<number>"; "": the call takes none */
     bool has_chosen;                       /* whether it takes a slot */
     uint64_t begin_ms, timeout_ms, deadline_ms;
     bool may_be_disconnected; /* the only server's connection may be dead: leave time to redial */
     bool is_repeated;         /* the write may have happened, so its request must stay the same */
-    bool has_waited;          /* so call->without_wait replaces body */
+    bool has_waited;          /* the wait is over, so call->without_wait replaces body */
     bool has_moved;           /* insic has broken off an attempt of this round early */
 
     /* indexes of targets */
-    unsigned present;           /* of this attempt */
-    unsigned next;              /* of the next one, unless it is tried */
+    unsigned present;           /* the target of this attempt */
+    unsigned next;              /* the target of the next one, unless it is tried */
     bool is_tried[LIMIT_NODES]; /* in this round */
     bool is_left[LIMIT_NODES];  /* after a probe; only once, so that a call does not bounce */
 };
@@ -461,7 +461,7 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
     bool can_move = left > 1 && (!failover_writes(failover) || request.key || call->may_abandon);
     uint64_t sent_ms = clock_boot_ms();
     bool has_moved = failover_request(failover, request, attempt, can_move);
-    if (has_moved && call->is_leased && !call->without_wait) /* it begins its wait again */
+    if (has_moved && call->is_leased && !call->without_wait) /* the call begins its wait again */
         failover->deadline_ms += failover_least(clock_boot_ms() - sent_ms, call->hold_ms);
     /* A server that does not know its level yet may be too old for a field that the call needs. */
     bool has_level = client->levels[attempt->target - client->targets.list].number >= call->level;

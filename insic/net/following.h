@@ -23,7 +23,7 @@ struct following { /* zeroed before first use */
     void *arg;
     /* where the next stream resumes; see following_reach */
     struct position position;
-    bool resumes;   /* else it begins as the query says */
+    bool resumes;   /* false: the stream begins as the query says */
     bool has_moved; /* set by the caller: this stream has brought something new */
 
     /* private to following.c */

@@ -23,7 +23,7 @@ enum head_field {
 };
 
 struct head {
-    size_t bytes; /* of all lines; above HEAD_BYTES_MAX, the request fails */
+    size_t bytes; /* the size of all lines; above HEAD_BYTES_MAX, the request fails */
     char values[HEAD_FIELD_COUNT][MISSING_LIST_BYTES]; /* the longest of them; "": missing */
 };
 

@@ -43,8 +43,8 @@ struct insic_http {
     /* the open request */
     const struct target *target;
     struct curl_slist *headers, *connect_to, *addresses;
-    const char *fallback; /* that of its target, until it is used */
-    bool is_added;        /* to multi */
+    const char *fallback; /* the target's fallback, until it is used */
+    bool is_added;        /* the easy handle is in multi */
     char error[CURL_ERROR_SIZE];
     struct slice rest; /* the part of the body that libcurl has not read yet */
     struct head head;

@@ -19,12 +19,15 @@
 struct insic_http;
 
 struct http_options {
-    const char *ca;      /* file with the certificates to trust; NULL: the system's */
-    bool ca_only;        /* trust no others than those of ca */
-    bool skip_verify;    /* accept any certificate */
-    uint64_t lookup_ms;  /* for the first lookup of a name; a request's own limits begin after it */
-    uint64_t timeout_ms; /* for lookup and request together, unless the request's own is longer */
-    size_t answer_bytes_max; /* of a body, in whole MiB; 0: enough for any response of a node */
+    const char *ca;   /* file with the certificates to trust; NULL: the system's */
+    bool ca_only;     /* trust no others than those of ca */
+    bool skip_verify; /* accept any certificate */
+    /* The limit for the first lookup of a name; a request's own limits begin after it. */
+    uint64_t lookup_ms;
+    /* The limit for lookup and request together, unless the request's own is longer. */
+    uint64_t timeout_ms;
+    /* The largest body, in whole MiB; 0: enough for any response of a node. */
+    size_t answer_bytes_max;
     /* Each request gets a new connection, because the end of an idle one would resemble a crash. */
     bool connects_each_time;
 };
@@ -64,7 +67,7 @@ struct http_request {
     const json_t *headers;      /* an array of more; NULL: none */
     bool is_strict;             /* the server is to refuse fields that it would ignore */
     const char *last_event_id;  /* the last event of a stream that arrived; NULL: none */
-    uint64_t timeout_ms;        /* for the whole request; for a stream, until it begins */
+    uint64_t timeout_ms;        /* the limit for the whole request; for a stream, until it begins */
     uint64_t connect_ms;        /* timeout for the connection alone */
     uint64_t stall_ms;          /* give up if no bytes move for this long; 0: never */
     /* A POST that waits in a line is sent again this often, with the same key, while the one before
@@ -93,7 +96,7 @@ struct http_answer {
     /* From /healthz and /readyz since 0.4.0, otherwise "": the node that responds, and the voters
      * that it cannot reach, with ", " between them. */
     char node[LIMIT_NODE_ID_BYTES], absent[MISSING_LIST_BYTES];
-    bool is_learner; /* from the same two since 0.10.0 */
+    bool is_learner; /* from /healthz and /readyz since 0.10.0 */
 };
 
 /* Returns 0 with a response of any status. Otherwise returns E_TIMEOUT, E_PEER_DOWN or E_TOO_LARGE,

@@ -9,7 +9,7 @@
 #include "base/error.h"
 #include "insic/text/print.h"
 
-#define PIPELINE_PAUSE_MS 200 /* after a refusal that names no time */
+#define PIPELINE_PAUSE_MS 200 /* the pause after a refusal that names no time */
 
 struct pipeline {
     const json_t *calls;

@@ -10,11 +10,11 @@
 #include "base/check.h"
 #include "base/clock.h"
 
-#define PROBE_INTERVAL_MS 1000 /* of silence before a round, and between two rounds */
-#define PROBE_PATIENCE_MS 500  /* until the next server is asked, too */
+#define PROBE_INTERVAL_MS 1000 /* the silence before a round, and the time between two rounds */
+#define PROBE_PATIENCE_MS 500  /* the wait until the next server is asked, too */
 #define PROBE_TIMEOUT_MS 2000
 #define PROBE_HIDDEN_MS 30000
-#define PROBE_POLL_MS 10 /* while probes are open */
+#define PROBE_POLL_MS 10 /* the interval while probes are open */
 
 struct probe_shared {          /* about one target; in boot time */
     _Atomic uint64_t round_ms; /* when the last round for it began */
@@ -31,7 +31,7 @@ struct probe {
     uint64_t round_ms;           /* when the last round of this process began */
     uint64_t ask_ms;             /* when it asks the next target */
     unsigned asked;              /* 0: no round is open */
-    unsigned target, better;     /* of the attached request */
+    unsigned target, better;     /* the attached request's target, and a better one for it */
     const bool *is_tried;
     bool is_costly;
     struct {

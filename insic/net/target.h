@@ -14,7 +14,8 @@ struct target {
     char *connect_to; /* for CURLOPT_CONNECT_TO: the address of the host; NULL: ask DNS */
     char *fallback;   /* the same, if DNS does not know the host; NULL: none */
     bool is_guessed;  /* the node listens on all addresses, and the file has no httpAddress */
-    struct lookup *lookup, *fallback_lookup; /* of the hosts that it connects to (lookup.h) */
+    /* Lookups of the hosts that it connects to (lookup.h). */
+    struct lookup *lookup, *fallback_lookup;
 };
 
 struct targets {

@@ -47,7 +47,7 @@ void value_encode(json_t *object)
 void value_shorten(json_t *object)
 {
     const struct slice text = value_bytes(json_object_get(object, "value"));
-    size_t added = 0; /* by escapes, at most */
+    size_t added = 0; /* the most bytes that escapes add */
     if (json_object_get(object, "encoding"))
         return;
     for (size_t i = 0; i < text.len; i++) {

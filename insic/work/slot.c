@@ -21,13 +21,13 @@
  * connection has to wait for the end of its lease. */
 #define WORK_GRACE_MS 500
 #define WORK_TURN_MS 1000 /* a burst waits this long for a rate limit, and then checks again */
-#define WORK_PAUSE_MS 200 /* after a call that failed */
+#define WORK_PAUSE_MS 200 /* the pause after a call that failed */
 #define WORK_PAUSE_MAX_MS 2000
 #define WORK_REFUSAL_MS 60000 /* an ack that a proxy refuses is repeated for at least this long */
 #define WORK_FULL_TIMES 5     /* a commit waits for space this many times as long */
-#define WORK_DELAY_MS 1000    /* after an attempt that failed */
+#define WORK_DELAY_MS 1000    /* a job's delay after an attempt that failed */
 #define WORK_DELAY_MAX_MS 300000
-#define WORK_SETTINGS_MS 10000 /* then a slot reads the lease of the queue again */
+#define WORK_SETTINGS_MS 10000 /* after this long, a slot reads the lease of the queue again */
 
 struct work_pool {            /* in memory that all slots share */
     _Atomic uint64_t problem; /* a hash of the error_type that was reported last; 0: none */
@@ -249,7 +249,7 @@ static int work_confirm_lease(struct work *work)
 
 /* ---- settling it ---- */
 
-struct work_refusals {    /* of one ack or nack, by a proxy; zeroed at first */
+struct work_refusals {    /* a proxy's refusals of one ack or nack; zeroed at first */
     uint64_t deadline_ms; /* boot time; 0: the last attempt was not refused */
     bool is_last;         /* a probe has reached a node after the deadline */
 };
@@ -299,7 +299,7 @@ static void work_pause_settling(struct work *work, uint64_t failures, bool keeps
 struct work_settlement { /* an ack or a nack */
     struct call call;    /* its body is borrowed */
     bool is_ack;
-    bool has_calls;         /* of the user, which follow the ack in its transaction */
+    bool has_calls;         /* the user's calls follow the ack in its transaction */
     uint64_t full_until_ms; /* boot time until which they wait for space; 0: they have not waited */
     json_int_t refused;     /* the place in the transaction that the last refusal has named */
 };

@@ -30,7 +30,7 @@ struct work { /* one slot; zeroed before first use */
     struct work_pool *pool;
     uint64_t settings_until_ms; /* boot time until which the lease counts as that of the queue */
     bool is_limited;            /* the last empty pop was due to a rate limit */
-    int error;                  /* of the thread that takes a job */
+    int error;                  /* the result of the thread that takes a job */
     bool has_ended_burst;
     _Atomic bool has_results;
 };

@@ -71,8 +71,8 @@ enum map_database {
 #define MAP_META_LINEAGE "lineage"       /* the id of the cluster whose log the state comes from */
 #define MAP_META_LEVEL "level"           /* the cluster's */
 #define MAP_META_RAISED "raised_ms"      /* the stamp of the raise that reached level 3 */
-#define MAP_META_RAISED_7 "raised_7_ms"  /* and of the one that reached level 7 */
-#define MAP_META_CHANGES "changes"       /* not part of the state either */
-#define MAP_META_CHECKSUM "checksum"     /* nor is this one */
+#define MAP_META_RAISED_7 "raised_7_ms"  /* the stamp of the raise that reached level 7 */
+#define MAP_META_CHANGES "changes"       /* not part of the state */
+#define MAP_META_CHECKSUM "checksum"     /* not part of the state */
 
 #endif

@@ -40,7 +40,7 @@
 
 struct page {
     size_t len;
-    unsigned nodes; /* of a branch or a leaf */
+    unsigned nodes; /* the number of nodes in a branch or a leaf */
     uint8_t bytes[MAP_PAGES_BYTES_MAX];
 };
 

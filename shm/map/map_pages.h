@@ -14,7 +14,7 @@
 #include "base/slice.h"
 
 #define MAP_PAGES_BYTES_MAX (32u << 10) /* LMDB's largest page */
-#define MAP_PAGES_DEPTH_MAX 32          /* and its deepest tree */
+#define MAP_PAGES_DEPTH_MAX 32          /* LMDB's deepest tree */
 
 struct map_pages { /* a file, as of one commit */
     size_t page_bytes;

@@ -26,8 +26,8 @@ struct map_observer {
 enum { MAP_COPY, MAP_COMPACTION, MAP_OBSERVERS };
 
 struct map_prefetch_credit { /* map_prefetch.c */
-    uint64_t keys;           /* that may still be prefetched */
-    uint64_t reads;          /* of the thread from the disk, at polled_ns */
+    uint64_t keys;           /* keys that may still be prefetched */
+    uint64_t reads;          /* the thread's reads from the disk, at polled_ns */
     uint64_t polled_ns;
 };
 
@@ -50,7 +50,7 @@ struct map {
     struct map_meter meter;
     struct map_prefetch_credit prefetch_credit;
     struct map_checksum checksum;       /* as of the last commit */
-    uint64_t sum_change;                /* by the open transaction */
+    uint64_t sum_change;                /* what the open transaction changes in the sum */
     uint32_t seeds[MAP_DATABASE_COUNT]; /* for map_checksum_of */
     bool is_mirror;                     /* a compaction fills it, and supplies the checksum */
     struct {                            /* the last put, if its caller fills in the value */

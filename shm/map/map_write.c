@@ -180,7 +180,7 @@ int map_put(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *data, unsigne
     int error = write_prepare(map, txn, number, key);
     if (error != 0)
         return error;
-    if (!write_is_summed(map, number, key)) /* nor metered */
+    if (!write_is_summed(map, number, key)) /* such a record is not metered either */
         return write_put(&place, key, data, flags);
     if ((flags & MDB_APPEND) == 0)
         error = write_find_old(map, &place, key, flags, &old);

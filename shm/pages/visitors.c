@@ -6,7 +6,7 @@
 
 #include "base/bytes.h"
 
-#define VISITORS_ID_BITS 40 /* of a tag; the other bits of an id choose its bucket */
+#define VISITORS_ID_BITS 40 /* the bits of an id in a tag; the others choose its bucket */
 
 static struct visitors_cell *visitors_bucket(struct visitors *table, uint64_t id)
 {

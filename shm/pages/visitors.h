@@ -1,8 +1,8 @@
 /* visitors.h - a bounded table with one number for each visitor of a scope. traffic.h keeps the
  * counts for the limits of short-lived tokens in such tables.
  *
- * A visitor's id (base/model/signed_token.h) chooses a bucket. Scopes divide a full bucket equally: a
- * newcomer takes a cell from the scope that has most of them, if that has two more than its own.
+ * A visitor's id (base/model/signed_token.h) chooses a bucket. Scopes divide a full bucket equally:
+ * a newcomer takes a cell from the scope that has most of them, if that has two more than its own.
  * So one scope alone may use the whole table, but cannot keep another from its share. Visitors
  * never share a cell. One that gets none, or loses its own, is not counted.
  */

@@ -20,7 +20,8 @@
  *     quotas    see shm/records/quota.h; the other maps have it, too
  *   volatile.mdb
  *     meta, sessions, pieces, keyed, slots, refusals, doomed, changes as above;
- *     the rest see shm/records/volatile.h, shm/records/queue_batches.h, shm/records/queue_runs.h and shm/records/queue_groups.h
+ *     the rest see shm/records/volatile.h, shm/records/queue_batches.h,
+ *              shm/records/queue_runs.h and shm/records/queue_groups.h
  *   events.mdb
  *     meta, sessions, pieces, keyed, slots, refusals, doomed as above;
  *     the rest see shm/records/ring.h and shm/records/queue_groups.h

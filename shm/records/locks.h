@@ -7,8 +7,9 @@
  *                                          is set
  *     lock_wakes  wake_ms(8) scope(16) key -> nothing; the highest bit of wake_ms is set if nobody
  *                                          waits for the lock
- *     waiters, waiting                  -> see shm/records/waiters.h. The parameters of a waiter are
- *                                          ttl_ms(8) limit(4), idempotency(24) as above, and owner
+ *     waiters, waiting                  -> see shm/records/waiters.h. The parameters of a waiter
+ *                                          are ttl_ms(8) limit(4), idempotency(24) as above, and
+ *                                          owner
  *     waiters     line(8) idempotency(16) -> number(8) of a waiter with an idempotency key; the
  *                                          highest bit of line is set
  *

@@ -31,7 +31,7 @@ struct map_prefetch {       /* one round */
     struct map *map;
     struct map_pages pages;
     unsigned level;
-    enum map_database database; /* of the tree */
+    enum map_database database; /* the database that `tree` belongs to */
     struct map_tree tree;
     bool has_failed;
 };

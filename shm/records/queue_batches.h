@@ -114,7 +114,7 @@ const char *departure_name(enum departure departure); /* as clients see it */
 struct batch_failure {
     enum departure departure;
     struct job_id job;
-    struct slice error; /* of a part that has died; empty: none */
+    struct slice error; /* the error of a part that has died; empty: none */
     struct slice value; /* the beginning of the part's value */
     uint32_t bytes;     /* the size of all of it */
 };

@@ -78,12 +78,13 @@ struct queue_item {
     bool is_refunded;       /* the last attempt no longer counts, because a nack gave it back */
     bool is_moved;          /* it has left the place that its job names, so "jobs" has its number */
     bool keeps_cost;        /* that record does not count for the limit (cacheq's items.c) */
-    bool has_lease_ended;   /* in place of an error */
+    bool has_lease_ended;   /* its lease has ended; this stands in place of an error */
     struct slice error;     /* error text of its last attempt; empty: none */
     struct slice from;      /* the queue that a dead letter came from; empty: none */
     struct slice unique;    /* its name, until it is handed out or leaves; empty: none */
     struct slice order_key; /* empty: none */
-    struct slice consumer;  /* of its lease, and after the end for a late extend; empty: none */
+    /* The consumer of its lease, kept after the end for a late extend; empty: none. */
+    struct slice consumer;
     struct slice data;
 
     /* In the tail */

@@ -33,11 +33,11 @@ struct run {
     unsigned outcome; /* an enum departure, or RUN_FAILED */
     struct job_id job;
     uint32_t attempt; /* 0: the job was never handed out */
-    uint32_t bytes;   /* of the whole value */
+    uint32_t bytes;   /* the size of the whole value */
     int8_t priority;
     bool is_preview; /* it has no headers, and only the beginning of its value */
     uint64_t ended_ms;
-    uint64_t since_ms, pushed_ms;                            /* of pop and push; 0: not known */
+    uint64_t since_ms, pushed_ms; /* the times of pop and push; 0: not known */
     struct slice consumer, error, order_key, headers, value; /* empty: none */
 };
 

@@ -133,7 +133,7 @@ struct queue_view {
     uint64_t wake_ms;                 /* 0: never */
     uint64_t next_ms;      /* for the writer: what wake_ms becomes when the record is written */
     uint64_t lease_ms;     /* default lease of pops; 0: no lease */
-    uint64_t max_attempts; /* then an item moves to the queue `dead`; 0: any number */
+    uint64_t max_attempts; /* after this many, an item moves to the queue `dead`; 0: any number */
     size_t dead_len;       /* 0: none */
     uint8_t dead[LIMIT_KEY_BYTES];
     struct queue_counters counters;
@@ -164,8 +164,8 @@ static inline uint64_t queue_resume_ms(const struct queue_view *queue)
     return next_ms > queue->pause_end_ms ? next_ms : queue->pause_end_ms;
 }
 
-/* How long these two still hold jobs back, as clients see it. It is 0 for a queue that is paused
- * without an end, and for a limit that has no ready job to hold back. */
+/* How long the rate limit and pause_for still hold jobs back, as clients see it. It is 0 for a
+ * queue that is paused without an end, and for a limit that has no ready job to hold back. */
 uint64_t queue_resumes_in_ms(const struct queue_view *queue, uint64_t now_ms);
 
 static inline bool queue_has_only_suspects(const struct queue_view *queue) /* or no ready item */

@@ -90,7 +90,7 @@ struct archive_walker {
     const struct archive *archive;
     archive_file_fn *visit;
     void *arg;
-    uint64_t day_ms; /* of the folder that it reads */
+    uint64_t day_ms; /* the day of the folder that the walk reads */
 };
 
 typedef int archive_name_fn(struct archive_walker *walker, const char *path, const char *name);

@@ -29,10 +29,10 @@ struct archive {
 struct archive_file { /* what its name contains */
     bool is_backup;
     uint64_t first, last; /* a backup has the state after `last`, and both are equal */
-    uint64_t date_ms;     /* of a log file, only the day is known */
+    uint64_t date_ms;     /* a log file's name has only the day */
 };
 
-struct archive_list { /* by first index, then by date; the owner frees `files` */
+struct archive_list { /* files sorted by first index, then by date; the owner frees `files` */
     struct archive_file *files;
     unsigned count, capacity;
 };

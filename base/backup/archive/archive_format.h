@@ -21,7 +21,7 @@
 
 struct archive_head { /* what the node knew when it answered */
     uint8_t cluster[ARCHIVE_CLUSTER_BYTES];
-    uint64_t first_index, commit_index; /* of its log, not of the excerpt */
+    uint64_t first_index, commit_index; /* the range of its log, not of the excerpt */
     uint64_t date_ms;
     int64_t date_shift_ms; /* date - cluster time */
 };
