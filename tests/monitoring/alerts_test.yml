@@ -1,5 +1,5 @@
-# `promtool test rules` runs this (tests/system/monitoring/test_monitoring.py): node a is well, and node b has
-# everything that alerts are about. Node c was full only for a moment.
+# `promtool test rules` runs this (tests/system/monitoring/test_monitoring.py): node a is well, and
+# node b has everything that alerts are about. Node c was full only for a moment.
 rule_files: [../../monitoring/alerts.yml]
 evaluation_interval: 1m
 

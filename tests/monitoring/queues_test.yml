@@ -1,5 +1,5 @@
-# `promtool test rules` runs this (tests/system/monitoring/test_monitoring.py): which queues are stalled, which
-# hold dead letters, and which have a job that hangs or a key that is stuck.
+# `promtool test rules` runs this (tests/system/monitoring/test_monitoring.py): which queues are
+# stalled, which hold dead letters, and which have a job that hangs or a key that is stuck.
 rule_files: [../../monitoring/alerts.yml]
 evaluation_interval: 1m
 

@@ -1,5 +1,5 @@
-# `promtool test rules` runs this (tests/system/monitoring/test_monitoring.py): which queues with a rate limit
-# or a pause_for complete nothing.
+# `promtool test rules` runs this (tests/system/monitoring/test_monitoring.py): which queues with a
+# rate limit or a pause_for complete nothing.
 rule_files: [../../monitoring/alerts.yml]
 evaluation_interval: 5m
 
