@@ -231,7 +231,7 @@ static void take(const char *key, uint64_t lease_ms, const char *consumer)
 
 static void ack(const char *key)
 {
-    static uint8_t id[LEASE_ID_BYTES]; /* of the last QUEUE_TAKE */
+    static uint8_t id[LEASE_ID_BYTES]; /* the lease of the last QUEUE_TAKE */
 
     memcpy(id, applier.result.detail.data, sizeof(id));
     apply(&(struct command){.operation = COMMAND_QUEUE_ACK,

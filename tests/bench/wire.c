@@ -248,7 +248,7 @@ static bool redis_element(struct slice bytes, size_t *at, struct slice *value)
     return true;
 }
 
-/* Of a subscriber: arrays of three, ["subscribe", topic, count] or ["message", topic, data]. */
+/* A subscriber gets arrays of three: ["subscribe", topic, count] or ["message", topic, data]. */
 static enum wire_unit redis_next(struct slice bytes, bool *greeted, size_t *used,
                                  struct slice *event)
 {

@@ -91,7 +91,7 @@ static void change(struct buf *input)
 
 static const struct fuzz_target *running;
 static uint64_t base_seed = 1;
-static char replay_line[160]; /* of the present input */
+static char replay_line[160]; /* how to replay the present input */
 
 /* Signals and sanitizers call this at the end of the process. */
 static void report_input(void)

@@ -25,7 +25,7 @@ const struct scope scope = {"0123456789abcde"}, other_scope = {"0123456789abcdf"
 static char folder[64];
 static struct map *map;
 static struct buf encoded;
-static uint64_t sequences[2], floors[2]; /* of A and B */
+static uint64_t sequences[2], floors[2]; /* one each for sessions A and B */
 
 static const struct worker_kind kind = {.proc = PROC_CACHEQ,
                                         .map_kind = MAP_VOLATILE,

@@ -30,17 +30,17 @@ extern const struct scope scope, other_scope;
 extern char last_detail[256];
 extern uint64_t last_index;
 
-struct slice
-last_items(void); /* of the last pop with leases, repeated or recalled (ipc/popped.h) */
+/* The items of the last pop with leases, repeated or recalled (ipc/popped.h). */
+struct slice last_items(void);
 
-/* Without a session. The error of the result. */
+/* Applies a command without a session. Returns the error of the result. */
 int apply(const struct command *command);
-/* As the next one of a session; its number is returned by last_sequence. */
+/* Applies the next command of a session; last_sequence returns its number. */
 int apply_as(uint64_t session, const struct command *command);
 uint64_t last_sequence(uint64_t session);
 /* The same number again. */
 int apply_again(uint64_t session, uint64_t sequence, const struct command *command);
-/* With the command in an IDEMPOTENT one, unless that is NULL. */
+/* Wraps the command in an IDEMPOTENT one, unless that is NULL. */
 int apply_keyed(uint64_t session, uint64_t sequence, const struct command *keyed,
                 const struct command *command);
 /* Everything of the session up to the number has been answered. */
@@ -53,7 +53,7 @@ int cas(const char *key, const char *expected, const char *value, uint64_t ttl_m
 int cache_del(const char *key);
 int expire(void); /* last_detail: how many */
 
-/* As a reader at now_ms; NULL when there is none. Commits first. */
+/* Reads a key at now_ms; NULL when there is none. Commits first. */
 const char *get(const char *key);
 uint64_t ttl_left(const char *key);
 /* The keys below the prefix, joined by commas. */
@@ -81,6 +81,6 @@ const char *finals(void);
 int remembered(uint64_t session, uint64_t sequence);
 
 uint64_t count(MDB_dbi database); /* records, what is not committed included */
-void expect_nothing_left(void);   /* of queues, items, waiters */
+void expect_nothing_left(void);   /* no queues, items or waiters remain */
 
 #endif

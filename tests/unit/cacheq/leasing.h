@@ -33,7 +33,7 @@ bool is_same_lease(struct lease_id a, struct lease_id b);
 int ack(const char *key, struct lease_id lease);
 int nack(const char *key, struct lease_id lease, uint64_t delay_ms);
 int give_back(const char *key, struct lease_id lease); /* a nack that does not count */
-int refund(const char *key, struct lease_id lease, uint64_t delay_ms); /* that of a client */
+int refund(const char *key, struct lease_id lease, uint64_t delay_ms); /* a client's refund */
 int extend(const char *key, struct lease_id lease, uint64_t lease_ms);
 extern uint64_t last_done;
 

@@ -7,7 +7,8 @@
 #include "shm/records/queue_batches.h"
 #include "steering.h"
 
-#define PROMISES_NAMES 3   /* of queues, and of batches. `scope` and `other_scope` use the same */
+/* Names of queues, and of batches. `scope` and `other_scope` use the same. */
+#define PROMISES_NAMES 3
 #define PROMISES_JOBS 4000 /* pushes of one workload; it has no more entries either */
 #define PROMISES_THEN "final"
 enum { PROMISES_PLACES = 2 * PROMISES_NAMES }; /* those of `scope`, then those of `other_scope` */

@@ -19,7 +19,7 @@ struct command remove_command(const char *key, const struct job_id *jobs, unsign
 struct command pause_command(const char *key, bool pauses);
 struct command settle_command(enum command_operation operation, const char *key,
                               const struct lease_id *ids, unsigned count);
-/* As the calls of one transaction. Returns the error of its result. */
+/* Applies commands as the calls of one transaction. Returns the error of its result. */
 int apply_together(const struct command *calls, unsigned count);
 
 const char *long_text(size_t len); /* a text of up to 8 MiB, valid until the next call */
@@ -27,12 +27,12 @@ struct job_id push_job(const char *key, const char *item, uint64_t delay_ms);
 /* These expect no refusal, and return how many items they took. */
 uint64_t move_jobs(const char *key, const char *to, const struct job_id *jobs, unsigned count);
 uint64_t remove_jobs(const char *key, const struct job_id *jobs, unsigned count);
-bool last_more(void); /* of a move */
+bool last_more(void); /* whether the last move has left more items */
 void set_paused(const char *key, bool pauses);
 void purge(const char *key);
 int fail(const char *key, struct lease_id lease, const char *error); /* a nack with an error */
 void sweep_all(void);
-void elapse(uint64_t ms); /* and does all that is due then */
+void elapse(uint64_t ms); /* lets time pass, and does all that is due then */
 void set_quota(uint64_t bytes);
 uint64_t quota_used(void); /* queue_bytes */
 

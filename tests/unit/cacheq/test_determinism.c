@@ -29,7 +29,7 @@ static const char *const keys[KEYS] = {"a", "b", "c", "d", "e", "f", "g", "h", "
 static const char *const keyed[KEYED] = {"key of 16 bytes0", "key of 16 bytes1", "key of 16 bytes2",
                                          "key of 16 bytes3"};
 
-struct step {                      /* of the log */
+struct step {                      /* one entry of the log */
     struct command command, keyed; /* keyed.operation 0: it has no idempotency key */
     uint8_t hash[IDEMPOTENCY_HASH_BYTES];
     uint64_t session, sequence, stamp_ms;
@@ -37,7 +37,7 @@ struct step {                      /* of the log */
     uint8_t leases[3 * LEASE_ID_BYTES]; /* chosen when the step is applied for the first time */
 };
 static struct step log_steps[COMMANDS];
-static uint64_t log_sequences[2]; /* of A and B */
+static uint64_t log_sequences[2]; /* one each for sessions A and B */
 
 static enum command_operation some_operation(void)
 {
@@ -165,7 +165,7 @@ static const struct step *find_step(uint64_t session, uint64_t sequence)
 
 static struct { /* the newest leases */
     struct lease_id id;
-    struct slice key; /* of the queue */
+    struct slice key; /* the queue's key */
     char item[16];
 } newest[LEASES];
 static unsigned newest_count;

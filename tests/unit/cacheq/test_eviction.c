@@ -10,7 +10,7 @@
 #include "tests/unit/worker/changed.h"
 
 #define ENTRY (CACHE_ENTRY_BYTES + 2UL)          /* with one letter each in key and value */
-#define BLOCK (QUEUE_ACKED_BYTES + 8 + 32 * 9UL) /* of 32 acks */
+#define BLOCK (QUEUE_ACKED_BYTES + 8 + 32 * 9UL) /* a block of 32 acks */
 
 static void begin(void)
 {

@@ -11,7 +11,7 @@
 #define SCOPES 3
 #define KEYS 12
 #define LIMIT 4000UL
-#define QUOTA 1500UL /* of the first scope */
+#define QUOTA 1500UL /* the first scope's quota */
 
 TestSuite(eviction_model, .init = caching_init, .fini = caching_fini, .timeout = 120);
 

@@ -48,7 +48,7 @@ static struct queue {
 static struct job {
     const char *error;  /* NULL: none */
     const char *unique; /* NULL: none */
-    struct job_id id;   /* of an old one: zeros until a list has shown it */
+    struct job_id id;   /* an old job has zeros until a list has shown its id */
     struct lease_id lease;
     uint64_t number, pushed_ms, ready_ms, until_ms;
     enum queue_state state;
@@ -601,7 +601,7 @@ static bool compare_item(const struct queue_job *found, void *arg)
     return true;
 }
 
-/* Of the first job of each priority. */
+/* The earliest time at which the first job of any priority became ready. */
 static uint64_t earliest_ready_ms(unsigned queue)
 {
     uint64_t earliest_ms = 0;

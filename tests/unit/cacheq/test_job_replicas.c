@@ -11,8 +11,8 @@
 #define SEEDS_PER_LEVEL rounds(1, 2)
 #define STEPS 2500
 #define RAISE_STEP (STEPS / 5) /* a log at level 8 is at level 7 until then */
-#define CALLS 3                /* of a transaction */
-#define IDS 3                  /* of a command */
+#define CALLS 3                /* calls per transaction */
+#define IDS 3                  /* ids per command */
 #define QUEUES 3
 #define FULL_BYTES 4000
 

@@ -16,7 +16,7 @@ enum job_state { JOB_NONE, JOB_DELAYED, JOB_READY, JOB_LEASED, JOB_DONE, JOB_DEA
 static struct job { /* in the order of the pushes */
     enum job_state state;
     uint64_t free_ms;  /* when it could be popped for the first time */
-    uint64_t until_ms; /* of a lease or delay */
+    uint64_t until_ms; /* the end of a lease or delay */
     unsigned attempts;
     struct lease_id lease; /* the last one */
     uint64_t acked_index;

@@ -18,7 +18,7 @@ enum runs_mode { KEEPS_RUNS = 16, KEEPS_NO_RUNS = 32 };
 
 static struct rng rng;
 static uint64_t limit_bytes;
-static const struct scope *tenant; /* of the next entry */
+static const struct scope *tenant; /* the scope of the next entry */
 
 static bool chance(unsigned one_in)
 {

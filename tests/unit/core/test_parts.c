@@ -11,7 +11,7 @@
 
 static struct rng rng;
 static struct raft_log log_;
-static uint64_t terms[PARTS_CAPACITY]; /* of index i; 0: not there */
+static uint64_t terms[PARTS_CAPACITY]; /* the term of index i; 0: not there */
 static uint32_t sizes[PARTS_CAPACITY];
 static uint64_t base, last;
 

@@ -14,7 +14,7 @@
 #define WINDOW (256u << 10)
 
 struct client {
-    uint64_t events, last_index; /* of the last event */
+    uint64_t events, last_index; /* the number of events, and the index of the last one */
     struct position position;
     char *text; /* what it was sent since the last call of `heard`; NULL: nothing */
 };
@@ -33,11 +33,11 @@ extern struct events events;
 extern struct applier applier;
 extern struct gateway gateways[GATEWAYS];
 extern const struct scope scope, other_scope;
-extern uint64_t last_index; /* of the log */
+extern uint64_t last_index; /* the log's last index */
 
 void feeding_init(void); /* also swallows the log; both links are up */
 void feeding_fini(void);
-void feeding_restart(void); /* of the worker: what is not committed is lost, links are new */
+void feeding_restart(void); /* restarts the worker: what is not committed is lost, links are new */
 void feeding_move(void); /* continues with a copy of the map, as after a snapshot; the links stay */
 void feeding_reconnect(unsigned gateway);
 
@@ -52,8 +52,8 @@ uint64_t publish_together(const char *topics, struct slice data);
 uint64_t other_entry(void); /* another worker's */
 void raise_level(void);     /* to INSI_LEVEL */
 int purge(const struct scope *where, uint64_t step);
-extern int last_error; /* of the last one that was applied */
-void commit(void);     /* and what follows a commit: live connections are sent what is new */
+extern int last_error; /* the error of the last entry that was applied */
+void commit(void);     /* also does what follows a commit: live connections are sent what is new */
 
 /* ---- messages from gateway 0, and their effects ---- */
 
@@ -67,7 +67,7 @@ void credit_as(unsigned gateway, uint64_t subscriber, uint64_t bytes);
 
 /* Ends a turn: sends live events and a step of the sweeps, and reads them. True: there is more. */
 bool turn(void);
-void turns(void);        /* until there is no more */
+void turns(void);        /* takes turns until there is no more */
 void send_reached(void); /* as the worker's timer does */
 
 /* What a subscriber of gateway 0 was sent since the last time: "+5 e6 e7 g1-4 l4 b7 o7", for

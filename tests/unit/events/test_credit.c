@@ -7,7 +7,7 @@
 
 TestSuite(credit, .init = feeding_init, .fini = feeding_fini, .timeout = 120);
 
-#define COST ((uint64_t)EVENT_COST_BYTES + 2) /* of publish("t", "1") */
+#define COST ((uint64_t)EVENT_COST_BYTES + 2) /* the cost of publish("t", "1") */
 #define EACH ((uint64_t)RING_EVENT_BYTES + 2) /* what it counts in the ring */
 #define LINK_COST (COST + EVENT_RECIPIENT_BYTES)
 

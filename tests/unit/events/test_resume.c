@@ -54,7 +54,7 @@ Test(resume, only_what_is_of_the_topic_and_the_scope_comes)
 Test(resume, what_is_dropped_is_a_gap)
 {
     events.retention_bytes = 3 * EACH;
-    publish_many(10); /* of which the last transaction's stays in any case */
+    publish_many(10); /* the last transaction's event stays in any case */
     uint64_t dropped = events.ring.dropped_index;
     cr_assert_eq(dropped, 7);
     subscribe_after(1, "t", 2);

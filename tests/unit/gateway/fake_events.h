@@ -14,18 +14,18 @@ struct fake_subscription {
     struct msg_subscribe msg; /* its topic is below */
     char topic[TOPICS_BYTES(1)];
     bool is_open;
-    uint64_t paid; /* by EVENT_CREDIT */
+    uint64_t paid; /* the credit that EVENT_CREDIT has given */
 };
 
 struct fake_events {
     struct fake_subscription list[FAKE_SUBSCRIPTIONS_MAX]; /* in order of arrival */
     unsigned count, open;
     uint64_t link_paid;
-    bool is_silent; /* it takes SUBSCRIBE and does not answer */
-    bool is_full;   /* it answers E_BUSY */
+    bool is_silent; /* the worker takes SUBSCRIBE and does not answer */
+    bool is_full;   /* the worker answers E_BUSY */
 };
 
-struct fake_events *fake_events(void); /* of the present test */
+struct fake_events *fake_events(void); /* the events worker of the present test */
 
 /* Handles a message from the gateway to the events worker. False: it is of another type. */
 bool fake_events_on_message(struct fake *fake, enum msg type, struct unpack *body);

@@ -45,7 +45,7 @@ struct fake {
     struct board *board;
     struct map *map;          /* the storage worker's */
     struct map *volatile_map; /* cacheq's: it holds nothing but what a test puts there */
-    struct map *events_map;   /* that of events: it holds nothing */
+    struct map *events_map;   /* the map of events: it holds nothing */
     struct link *raft, *workers[PROC_WORKER_COUNT];
     uint64_t epoch, term, index;
 
@@ -58,10 +58,10 @@ struct fake {
     bool recalls_are_ignored; /* RECALL gets no answer */
     bool worker_is_silent;    /* storage does not report its index */
     uint64_t session;       /* as the gateway has reported to storage; 0: not on this connection */
-    uint64_t awaited_index; /* by the gateway, of storage; 0: nothing */
-    uint64_t awaited_there; /* of cacheq */
-    bool cacheq_is_behind;  /* it applies nothing more */
-    bool events_is_behind;  /* it applies nothing more */
+    uint64_t awaited_index; /* the index that the gateway awaits from storage; 0: nothing */
+    uint64_t awaited_there; /* the same for cacheq */
+    bool cacheq_is_behind;  /* cacheq applies nothing more */
+    bool events_is_behind;  /* events applies nothing more */
     uint32_t standing;      /* on the board: enum board_standing */
     uint64_t missing;       /* on the board: the nodes that a new cluster waits for */
     uint64_t cluster_asks[FAKE_HELD_MAX]; /* ids, to be answered by the test */
@@ -77,7 +77,7 @@ struct fake {
 
     struct buf held[FAKE_HELD_MAX];
     unsigned held_count;
-    uint64_t sessions[FAKE_HELD_MAX]; /* that the workers know */
+    uint64_t sessions[FAKE_HELD_MAX]; /* sessions that the workers know */
     unsigned session_count;
     struct fake_result results[FAKE_RESULTS_MAX];
     unsigned result_count;
@@ -86,7 +86,7 @@ struct fake {
     unsigned proposals, recalls, questions, applied, awaits, announced; /* seen so far */
     uint64_t last_floor;
     bool is_ready;         /* the gateway has reported it */
-    bool heartbeat_echoed; /* it has answered one */
+    bool heartbeat_echoed; /* the gateway has answered a heartbeat */
 };
 
 struct fake_options {
@@ -117,7 +117,7 @@ void fake_pass_ms(struct fake *fake, uint64_t ms); /* turns for so long */
 
 /* ---- the played processes ---- */
 
-void fake_set_lease(struct fake *fake, bool has_lease);    /* one without end */
+void fake_set_lease(struct fake *fake, bool has_lease);    /* a lease without end */
 void fake_report_leader(struct fake *fake, bool is_known); /* with a new term */
 void fake_apply_held(struct fake *fake);
 void fake_report_applied(struct fake *fake); /* a gateway that waits for it */

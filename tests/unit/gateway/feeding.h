@@ -31,17 +31,17 @@ extern struct feeding {
     uint64_t probed_ms;       /* time_ms at the last feed_wake */
     uint64_t now_ns, call_ns; /* call_ns: the time to read the clock */
     uint64_t call_ms;         /* the same in cluster time */
-    uint64_t question;        /* of a read, for raft; 0: none */
-    uint64_t awaited;         /* by the feed */
+    uint64_t question;        /* a read's question for raft; 0: none */
+    uint64_t awaited;         /* the index that the feed awaits */
     uint64_t retention_bytes;
-    uint64_t last_index;                                /* of the log */
-    uint64_t map_index;                                 /* of the map */
+    uint64_t last_index;                                /* the log's last index */
+    uint64_t map_index;                                 /* the map's applied index */
     uint32_t states[FEEDING_INDEXES][FEEDING_KEYS];     /* the version of each key; 0: none */
     uint64_t changed_at[FEEDING_INDEXES][FEEDING_KEYS]; /* index of that version */
     uint32_t versions;
-    /* of the cache */
-    uint64_t time_ms, ttl_ms;             /* of entries that are set now */
-    uint64_t deadlines[FEEDING_VERSIONS]; /* of each version */
+    /* the cache */
+    uint64_t time_ms, ttl_ms;             /* time and TTL of new entries */
+    uint64_t deadlines[FEEDING_VERSIONS]; /* the deadline of each version */
     uint64_t stamps[FEEDING_INDEXES];     /* cluster time */
 } feeding;
 
@@ -64,8 +64,8 @@ void feeding_apply(uint64_t index); /* the map applies the log up to here, and r
 void feeding_set(unsigned key);     /* one entry, applied */
 void feeding_delete(unsigned key);
 void feeding_skip(void);               /* entries that concern other workers */
-void feeding_lose_map(uint64_t index); /* it is loaded from a snapshot of this index */
-void feeding_turn(void);               /* of the gateway's loop */
+void feeding_lose_map(uint64_t index); /* the map is loaded from a snapshot of this index */
+void feeding_turn(void);               /* one turn of the gateway's loop */
 
 struct watching { /* a client */
     struct subscriber *subscriber;

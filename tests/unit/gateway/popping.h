@@ -27,12 +27,12 @@ struct popping {
     struct blocking *blocking;
     struct sent sent[SENT_MAX];
     unsigned sent_count, recalls, unclaimed;
-    uint64_t sessions[SESSIONS_MAX]; /* that were begun */
+    uint64_t sessions[SESSIONS_MAX]; /* sessions that were begun */
     unsigned session_count;
     uint64_t index;
     uint32_t level;
-    struct scope scope; /* of the next pops */
-    bool acquires;      /* they are keyed acquisitions instead */
+    struct scope scope; /* the scope of the next pops */
+    bool acquires;      /* the next pops are keyed acquisitions instead */
     unsigned served;    /* entries of `sent` that were checked for openings */
 };
 

@@ -17,7 +17,7 @@ extern struct reading {
     uint64_t awaited[64];
     unsigned awaited_count;
     int await_error;
-    uint64_t damaged_generation; /* of the last report */
+    uint64_t damaged_generation; /* the generation in the last report */
     unsigned damage_count;
 } reading;
 
@@ -29,12 +29,12 @@ void reading_write_lease(uint64_t term, uint64_t end_ns, uint64_t commit);
 
 void reading_make_map(void);
 void reading_store(uint64_t index);            /* the map has it, the board does not show it */
-void reading_apply(uint64_t index);            /* both */
-void reading_apply_and_report(uint64_t index); /* and the worker notifies this gateway */
+void reading_apply(uint64_t index);            /* the map has it, and the board shows it */
+void reading_apply_and_report(uint64_t index); /* the worker also notifies this gateway */
 
 struct visit {
     unsigned count;
-    uint64_t index; /* of the state that was seen */
+    uint64_t index; /* the index of the state that was seen */
     void (*meanwhile)(void);
     bool finds_damage;
 };

@@ -33,7 +33,7 @@ struct client {
     struct subscriber *subscriber;
     unsigned writes, frames, pings; /* handed over */
     bool is_writing;
-    unsigned code; /* of its goodbye; 0: none */
+    unsigned code; /* the code of its goodbye; 0: none */
     bool is_aborted;
     uint64_t taken;
     int placed; /* the result of its request; -1: none */
@@ -56,7 +56,7 @@ void subscribing_open_with(struct client *client, const struct subscriber_transp
 void subscribing_wrote(struct client *client);
 
 /* These functions play the events worker. */
-void subscribing_answer(uint64_t index); /* to the last SUBSCRIBE */
+void subscribing_answer(uint64_t index); /* answers the last SUBSCRIBE */
 void subscribing_emit(const struct client *client, uint64_t index, unsigned count);
 void subscribing_place(void (*on_place)(struct subscribers *, const struct msg_event_place *),
                        const struct client *client, uint64_t index);

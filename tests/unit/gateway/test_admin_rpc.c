@@ -143,7 +143,7 @@ Test(admin_rpc, with_the_connection_a_change_is_lost_and_a_question_asked_again)
     cr_assert_eq(change.reports, 1);
     cr_assert_eq(change.error, E_OUTCOME_UNKNOWN);
     cr_assert_eq(cluster.reports + unsent.reports, 0);
-    answer_cluster(sent[1]); /* of the connection that is over */
+    answer_cluster(sent[1]); /* a request of the connection that has ended */
     cr_assert_eq(cluster.reports, 0);
     wire_error = 0;
     admin_rpc_on_up(&rpc);

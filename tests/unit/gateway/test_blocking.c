@@ -171,7 +171,7 @@ Test(blocking, an_item_beats_the_cancel_that_is_under_way)
     struct sent cancel = *find_last(COMMAND_QUEUE_POP_CANCEL);
     result(&sent, 0, "item");
     expect(&client, 0);
-    result(&cancel, E_NOT_FOUND, ""); /* of one that is gone */
+    result(&cancel, E_NOT_FOUND, ""); /* the result for a pop that has ended */
     expect(&client, 0);
 }
 

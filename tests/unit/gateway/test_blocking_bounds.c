@@ -96,7 +96,7 @@ static struct keeper *keeper_of(uint64_t session)
     return &keepers[i];
 }
 
-static unsigned checked; /* of what was sent */
+static unsigned checked; /* how many of the sent commands were checked */
 
 /* What the floors that were sent leave there, in items of 1 MiB. */
 static unsigned kept(void)
@@ -122,7 +122,7 @@ static void feed_large(const struct sent *sent)
     blocking_on_result(rig.blocking, PROC_CACHEQ, sent->session, sent->sequence, &large);
 }
 
-static unsigned answered; /* of what was sent */
+static unsigned answered; /* how many of the sent commands were answered */
 
 /* The worker lets pops wait, carries, cancels and renews. */
 static void answer_all(void)
@@ -308,7 +308,7 @@ Test(blocking_bounds, the_last_word_of_a_session_lets_the_worker_forget_all_of_i
     pass_ms(0);
     const struct sent *last = find_last(COMMAND_QUEUE_WAIT_RENEW);
     cr_assert(last != NULL && last->session == sent.session);
-    cr_assert_leq(kept(), 1); /* of the other session */
+    cr_assert_leq(kept(), 1); /* an item of the other session */
     result(last, 0, "");
     pass_ms(0);
     uint64_t sessions[BLOCKING_SESSIONS];

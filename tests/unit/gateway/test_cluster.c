@@ -146,7 +146,7 @@ Test(cluster, a_workers_hash_goes_with_the_index_that_it_has_reached)
     cr_assert_eq(map_write_begin(fake.map, &txn), 0);
     cr_assert_eq(map_meta_put(fake.map, txn, MAP_META_STATE_HASH, 0xabcdef), 0);
     cr_assert_eq(map_write_commit(fake.map, 50), 0);
-    board_write_applied(fake.board, PROC_STORAGE, 60); /* of other workers' entries */
+    board_write_applied(fake.board, PROC_STORAGE, 60); /* the rest are other workers' entries */
     int fd = begin("GET", CLUSTER, NULL);
     FAKE_WAIT(&fake, fake.cluster_ask_count == 1);
     answer_cluster(fake.cluster_asks[0]);

@@ -1,5 +1,5 @@
-/* Content-MD5 with other configurations of OpenSSL. tests/system/api/test_blob_headers.py has the rest.
- */
+/* Content-MD5 with other configurations of OpenSSL. tests/system/api/test_blob_headers.py has the
+ * rest. */
 #include <criterion/criterion.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>

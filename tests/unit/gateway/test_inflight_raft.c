@@ -19,7 +19,8 @@ Test(inflight_raft, what_is_open_is_proposed_again_in_order_after_a_reconnect)
     unsigned before = writes.sent_count;
     inflight_on_raft_down(writes.inflight);
     cr_assert_eq(writes.sent_count, before);
-    inflight_on_leader(writes.inflight, true); /* of the same term: it is a new connection */
+    /* A leader of the same term: it is a new connection. */
+    inflight_on_leader(writes.inflight, true);
     cr_assert_eq(writes.sent_count, before + 2);
     cr_assert_eq(writes.sent[before].sequence, tickets[0]);
     cr_assert_eq(writes.sent[before + 1].sequence, tickets[2]);
@@ -43,7 +44,7 @@ Test(inflight_raft, everything_open_is_proposed_again_each_time_raft_reports_it)
     cr_assert_eq(writes.sent[before + 2].sequence, first);
     cr_assert_eq(writes_last()->sequence, second);
     writes_result(PROC_STORAGE, first, 5, 0);
-    writes_result(PROC_STORAGE, first, 5, 0); /* of a second copy */
+    writes_result(PROC_STORAGE, first, 5, 0); /* the result of a second copy */
     writes_result(PROC_STORAGE, second, 6, 0);
     writes_expect_report(&report[0], 0);
     writes_expect_report(&report[1], 0);
@@ -110,7 +111,8 @@ Test(inflight_raft, refused_in_three_copies_a_write_is_surely_not_done)
         fake_time_pass(TIMEOUT_NS / 10);
         inflight_on_refuse(writes.inflight, SESSION, ticket, E_NO_LEADER);
     }
-    inflight_on_refuse(writes.inflight, SESSION, ticket, E_NO_LEADER); /* of no copy that we know */
+    /* This refusal matches no copy that we know. */
+    inflight_on_refuse(writes.inflight, SESSION, ticket, E_NO_LEADER);
     fake_time_pass(TIMEOUT_NS);
     writes_expect_report(&report, E_NO_LEADER);
 }

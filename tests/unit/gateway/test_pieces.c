@@ -56,7 +56,7 @@ static struct {
     uint64_t bulk_rate, blob_bytes;
     unsigned renewed_count;
     bool is_full;          /* the worker has no space for another command */
-    uint32_t level;        /* of the cluster */
+    uint32_t level;        /* the cluster's level */
     uint32_t needed_level; /* by the commands */
 } fake;
 

@@ -123,7 +123,7 @@ Test(read, a_state_that_its_worker_does_not_vouch_for_is_not_read)
 {
     struct visit visit = {0};
     reading_make_map();
-    reading_store(204); /* of another log, say */
+    reading_store(204); /* an index of another log, say */
     reading_write_lease(1, BOARD_LEASE_FOREVER, 5);
     cr_assert_eq(reading_try_read(READ_LINEARIZABLE, 0, &visit), E_BUSY);
     cr_assert_eq(reading_try_read(READ_AT_INDEX, 5, &visit), E_BUSY);

@@ -210,8 +210,8 @@ Test(read_waits, a_question_that_was_refused_or_lost_is_asked_again)
     reads_on_leader(reading.reads, true);
     reads_flush(reading.reads);
     cr_assert_eq(reading.question_count, 3);
-    reads_on_answer(reading.reads, reading.questions[1], 0,
-                    1); /* of another life: nothing waits for it */
+    /* An answer from before raft went down: nothing waits for it. */
+    reads_on_answer(reading.reads, reading.questions[1], 0, 1);
     cr_assert_eq(waiter.woken, 0);
     reads_on_answer(reading.reads, reading.questions[2], 0, 1);
     cr_assert_eq(waiter.woken, 1);

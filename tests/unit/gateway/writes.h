@@ -11,12 +11,12 @@
 #define SESSION 77
 #define EVERY_WORKER 3
 #define SENT_MAX 20000
-#define TIMEOUT_NS (5 * NS_PER_S) /* of the clients */
+#define TIMEOUT_NS (5 * NS_PER_S) /* the clients' timeout */
 
 struct sent {
     uint64_t session, sequence, floor;
     unsigned parts;
-    enum command_operation operation; /* of the first part */
+    enum command_operation operation; /* the first part's operation */
 };
 
 struct report {
@@ -32,12 +32,12 @@ extern struct writes {
     unsigned sent_count, recall_count;
     uint64_t recalled[SENT_MAX];
     unsigned renewals, unclaimed;
-    uint64_t session;          /* of the results */
+    uint64_t session;          /* the session of the results */
     int wire_error;            /* what the wire answers */
-    bool gives_back;           /* of the next writes */
-    const struct scope *scope; /* of the next writes */
+    bool gives_back;           /* the flag for the next writes */
+    const struct scope *scope; /* the scope of the next writes */
     bool is_for_events;        /* the next writes go there instead of to storage */
-    uint32_t level;            /* of the cluster */
+    uint32_t level;            /* the cluster's level */
 } writes;
 
 void writes_start(void);
@@ -45,7 +45,7 @@ void writes_stop(void);
 
 /* A SET from the connection origin; returns what inflight_add does. */
 int writes_add_from(uint64_t origin, struct report *report, uint64_t *ticket);
-uint64_t writes_add(struct report *report); /* must be taken; the ticket */
+uint64_t writes_add(struct report *report); /* the write must be accepted; returns its ticket */
 /* The same for a command that exists from level 1 on. */
 int writes_add_new(struct report *report, uint64_t *ticket);
 

@@ -11,7 +11,7 @@
 
 struct log { /* "type|id|data" per event; "type|id" for an id without data */
     struct buf text;
-    int result; /* of on_event */
+    int result; /* what on_event returns */
 };
 
 static int on_event(void *arg, const struct sse_event *event)

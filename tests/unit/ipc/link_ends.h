@@ -20,11 +20,11 @@ struct end {
     struct link *link;
     enum proc self;
     unsigned ups, downs, batch_ends;
-    struct link_peer peer; /* of the last up */
+    struct link_peer peer; /* the peer at the last up */
     /* numbers received: READ_INDEX at raft, REFUSE (its sequence) at a gateway */
     uint64_t count, first, last;
-    bool has_gap;         /* since the last up */
-    uint64_t entry_bytes; /* of the last PROPOSE */
+    bool has_gap;         /* the numbers have a gap since the last up */
+    uint64_t entry_bytes; /* the size of the last PROPOSE's entry */
     uint8_t entry_sum;
     unsigned echoes; /* answer this many READ_INDEX with a REFUSE of the same number */
 };
@@ -62,7 +62,7 @@ struct raw {
     int fd;
     bool is_open;
     struct link_bell bell;
-    uint64_t number; /* of the bell, from the end's hello */
+    uint64_t number; /* the bell's number, from the end's hello */
 };
 
 struct raw_hello { /* raw_good_hello fills in valid values */
@@ -76,7 +76,7 @@ bool end_is_connected(const struct end *end);
 void end_skip_pause(const struct end *end); /* the second after it has refused a peer */
 
 struct sockaddr_un raw_address(void);
-void raw_dial(struct raw *raw);    /* and waits for the end's hello */
+void raw_dial(struct raw *raw);    /* dials, and waits for the end's hello */
 void raw_connect(struct raw *raw); /* dials, and connects the bell */
 void raw_close(struct raw *raw);
 void raw_send_first(struct raw *raw, struct slice hello); /* on the connection, after its length */

@@ -7,7 +7,7 @@
 struct cable {
     int listener;        /* for the node that dials */
     int dialer, dialed;  /* -1: closed */
-    struct buf to, from; /* on their way to the dialed node, and from it */
+    struct buf to, from; /* bytes on their way to the dialed node, and from it */
 };
 
 unsigned cable_init(struct cable *cable); /* its port */

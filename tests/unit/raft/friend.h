@@ -20,13 +20,13 @@ struct friend
     /* What it has received. */
     unsigned joins, invites, forwards, clock_asks, status_asks, changes, space_reports, votes;
     unsigned replies, appends, timeouts, join_answers;
-    bool has_log; /* of the last JOIN */
+    bool has_log; /* the flag in the last JOIN */
     enum peer_verdict verdict;
     enum peer_invited invited;
     uint64_t forward_term, forward_sequence;
     unsigned reads, forwards_refused, agains, clock_answers;
     uint64_t refused_error;
-    uint32_t lacks;              /* of the last SPACE */
+    uint32_t lacks;              /* the value in the last SPACE */
     struct peer_limits limits;   /* the last LIMITS */
     struct peer_figures figures; /* the last FIGURES */
     struct peer_clock clock;
@@ -36,8 +36,8 @@ struct friend
     struct peer_time time; /* the last one */
     uint64_t status_id, change_id, asked_ns, read_id;
     struct raft_message reply, append; /* the last ones; append without entries */
-    uint64_t last_index;               /* of node0 as a follower, from its last reply */
-    uint64_t log_index, log_term;      /* of the last entry that it was sent */
+    uint64_t last_index;               /* node0's last index as a follower, from its last reply */
+    uint64_t log_index, log_term;      /* the last entry that it was sent */
     /* What it answers automatically. */
     bool answers_joins;
     struct peer_join_answer join_answer;

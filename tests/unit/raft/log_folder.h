@@ -38,7 +38,7 @@ void log_add(struct log_folder *folder, uint64_t index, uint32_t count, uint64_t
 void log_add_kind(struct log_folder *folder, uint64_t index, uint64_t term,
                   enum wal_entry_kind kind, struct slice payload);
 void log_add_hard_state(struct log_folder *folder, uint64_t term, uint64_t vote);
-/* Until everything written so far is durable. */
+/* Waits until everything written so far is durable. */
 void log_sync(struct log_folder *folder);
 /* Waits until a reset is durable. */
 void log_sync_reset(struct log_folder *folder, uint64_t index);

@@ -10,20 +10,20 @@
 #include "procs/raft/peers/peers.h"
 
 #define NODES_MAX 4
-#define NODE_MESSAGES 4096 /* that are remembered */
+#define NODE_MESSAGES 4096 /* messages that are remembered */
 
 struct node_message {
     char from[LIMIT_NODE_ID_BYTES];
     enum peer_message number;
-    uint64_t value; /* of messages of one number */
-    size_t bytes;   /* of FORWARD's entry */
+    uint64_t value; /* the content of a message that is one number */
+    size_t bytes;   /* the size of FORWARD's entry */
 };
 
 struct node {
     char name[16];
     unsigned port;
     unsigned proxy_port; /* where the others reach it, and what it announces; 0: port */
-    uint32_t level;      /* that its release knows: INSI_LEVEL, unless a test says otherwise */
+    uint32_t level; /* the level that its release knows: INSI_LEVEL, unless a test says otherwise */
     struct config config;
     struct peers *peers;
     unsigned ups, downs, heards;

@@ -23,7 +23,7 @@
 
 struct rig_applied { /* what a worker's state is made of */
     uint64_t index, session, sequence, stamp_ms;
-    uint32_t crc; /* of the command */
+    uint32_t crc; /* the command's checksum */
     uint32_t bytes;
 };
 
@@ -40,8 +40,8 @@ struct rig_worker {
     uint64_t applied_index;
     unsigned resumed, rebuilt, roles, ends;
     bool is_leader, is_awaited; /* from the last ROLE */
-    size_t held_bytes;          /* of commands that came while it holds */
-    uint32_t level;             /* that the log has raised it to; such entries are not in applied */
+    size_t held_bytes;          /* the size of commands that came while it holds */
+    uint32_t level; /* the level that the log has raised it to; such entries are not in applied */
 
     /* Snapshots: a file holds the applied entries and index. */
     bool keeps_parts; /* is asked for a part, and does not answer */
@@ -49,8 +49,8 @@ struct rig_worker {
     int load_error;   /* answers SNAPSHOT_LOAD with this error */
     bool keeps_loads; /* delays each SNAPSHOT_LOAD until rig_load */
     unsigned asked, loaded, dropped;
-    uint64_t asked_index; /* of the last SNAPSHOT_MAKE */
-    uint64_t load_index;  /* of the last SNAPSHOT_LOAD, whatever came of it */
+    uint64_t asked_index; /* the index of the last SNAPSHOT_MAKE */
+    uint64_t load_index;  /* the index of the last SNAPSHOT_LOAD, whatever came of it */
     char asked_path[RAFT_PATH_BYTES];
     struct { /* what load_index names */
         char path[RAFT_PATH_BYTES];
@@ -69,9 +69,9 @@ struct rig_gateway {
     unsigned answered, unanswered;                             /* read indexes, errors */
     uint64_t answer_index;                                     /* the last one */
     unsigned shown, changed;           /* answers to CLUSTER_ASK and CHANGE */
-    struct msg_cluster_answer cluster; /* of its slices, only the leader's name stays valid */
+    struct msg_cluster_answer cluster; /* among its slices, only the leader's name stays valid */
     char cluster_leader[LIMIT_NODE_ID_BYTES];
-    uint64_t backup_index; /* of the last answer to a BACKUP_ASK */
+    uint64_t backup_index; /* the index in the last answer to a BACKUP_ASK */
     uint64_t change_error;
     char change_detail[MSG_CHANGE_DETAIL_BYTES + 1];
 };
@@ -86,12 +86,12 @@ struct rig {
     pid_t pid;
     bool is_ready, has_yielded;
     bool founds;               /* insi-raft is started with --found */
-    bool founds_anew;          /* or with --found-anew */
+    bool founds_anew;          /* insi-raft is started with --found-anew */
     unsigned port, other_port; /* raftBinding of node0, and of node1 if there is one */
     struct rig_gateway gateway;
     struct rig_worker workers[PROC_WORKER_COUNT];
     uint8_t lineage[RAFT_LINEAGE_BYTES]; /* as last sent to any worker */
-    uint64_t sequence;                   /* of the last proposal */
+    uint64_t sequence;                   /* the last proposal's number */
 };
 
 extern struct rig rig;

@@ -225,7 +225,7 @@ Test(level, a_new_node_forgets_what_the_board_has_of_another_cluster)
 Test(level, a_restarted_process_does_not_lower_the_level_on_the_board)
 {
     board_raise_level(board, INSI_LEVEL);
-    level_note(&level, 10, 1); /* of its snapshot */
+    level_note(&level, 10, 1); /* the level of its snapshot */
     level_turn(&level, 10);
     cr_assert_eq(board_level(board), INSI_LEVEL);
 }

@@ -12,7 +12,7 @@
 #define STEP_NS (5 * NS_PER_MS)
 #define BEGIN_MS 1800000000000ull   /* real time at the start */
 #define GRACE_NS (1100 * NS_PER_MS) /* a restarted node does not stand for so long */
-#define TRIP_NS (4 * NS_PER_MS)     /* of most packets, at most */
+#define TRIP_NS (4 * NS_PER_MS)     /* the longest trip of most packets */
 #define HOUR_MS 3600000
 
 #define QUESTIONS 1024
@@ -47,7 +47,7 @@ static struct {
     unsigned questions_end; /* no slot from here on has been used */
     int leader;             /* -1: none */
     uint64_t elect_ns, committed_ms;
-    unsigned changes;  /* of leaders: each may add half of a round trip to the error */
+    unsigned changes;  /* leader changes: each may add half of a round trip to the error */
     int64_t zero_ms;   /* cluster time - real time, as the cluster began */
     int64_t behind_ms; /* what guesses may have lost: while all machines were off */
     bool is_set;       /* it has begun */

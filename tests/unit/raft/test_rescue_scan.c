@@ -18,7 +18,7 @@ struct record {
 };
 
 struct past {
-    uint64_t terms[ENTRIES + 2]; /* of the committed entries; all are even */
+    uint64_t terms[ENTRIES + 2]; /* the terms of the committed entries; all are even */
     struct record records[RECORDS];
     size_t record_count;
     struct wal_entry_id proofs[ENTRIES + 2];

@@ -8,7 +8,7 @@
 #include "procs/raft/snapshots/scrub.h"
 #include "tests/unit/raft/log_folder.h"
 
-#define LAST 60 /* of log_make_segments */
+#define LAST 60 /* the last index that log_make_segments writes */
 #define NO_ANSWER (-1)
 
 static struct log_folder folder;

@@ -13,7 +13,7 @@
 #include "tests/unit/lib/timing.h"
 #include "tests/unit/raft/log_folder.h"
 
-#define HEADER_FIELD_BYTES 256 /* of a segment header; the rest is zeros */
+#define HEADER_FIELD_BYTES 256 /* the fields of a segment header; the rest is zeros */
 #define BIT_STRIDE rounds(3, 1)
 
 static struct log_folder folder;

@@ -212,7 +212,7 @@ Test(salvage, a_copy_of_old_batches_after_the_end_is_not_taken_for_the_end)
 
 struct history {
     uint64_t term, vote, last, snapshot;
-    uint64_t terms[3 * RANDOM_STEPS + 1]; /* of the entries */
+    uint64_t terms[3 * RANDOM_STEPS + 1]; /* the term of each entry */
 };
 
 static unsigned seed;

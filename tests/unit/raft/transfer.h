@@ -21,10 +21,10 @@ struct transfer_message {
 };
 
 struct transfer {
-    char folder[64]; /* of both */
+    char folder[64]; /* the folder of both ends */
     char from[80], to[80];
     struct loop *loop;
-    struct helper *helper; /* of the sender */
+    struct helper *helper; /* the sender's helper */
     struct snapshot *snapshot;
     struct snapshot_send *send;
     struct snapshot_receive receive;
@@ -40,21 +40,21 @@ struct transfer {
     unsigned busy_every; /* each n-th try of the sender gets E_BUSY; 0: none */
     unsigned hold_at;    /* nothing arrives after this chunk; 0: everything does */
     bool holds;          /* nothing is delivered */
-    unsigned delay_ms;   /* of each message */
+    unsigned delay_ms;   /* the delay of each message */
     unsigned chunk_ms;   /* the time for which a chunk occupies the link */
     uint64_t idle_ms;    /* when the link is idle again */
-    int judgement;       /* of the receiver about offers */
+    int judgement;       /* the receiver's answer to offers */
 
     /* what has happened */
     unsigned delivered, chunks, acks, aborts, offers;
     uint64_t chunk_bytes;
     uint64_t acked, most_unacked_bytes;
-    uint64_t first_position; /* of the first chunk of this transfer */
+    uint64_t first_position; /* the position of the first chunk of this transfer */
     unsigned sent, failed;
     int error, aborted; /* the last ones */
     unsigned received;
     uint64_t received_index, received_from, received_term;
-    int refused; /* by the receiver or sender, of what was delivered */
+    int refused; /* the receiver's or sender's error for what was delivered */
 };
 
 extern struct transfer transfer;

@@ -18,7 +18,7 @@
 /* where the words are: board.c's layout, part of what BOARD_VERSION stands for */
 #define VERSION_AT 8
 #define SEQUENCE_AT 64
-#define PASSED_SEQUENCE_AT 832 /* of storage's range */
+#define PASSED_SEQUENCE_AT 832 /* the sequence word of storage's range */
 
 static char folder[64], path[96];
 

@@ -108,7 +108,7 @@ Test(metrics, scopes_beyond_the_limit_are_counted_as_one)
         }
     }
     cr_assert_eq(own, METRICS_SCOPES);
-    cr_assert_eq(requests, 100); /* of the last slot */
+    cr_assert_eq(requests, 100); /* the requests of the last slot */
     cr_assert_eq(all, (METRICS_SCOPES + 50ull) * (METRICS_SCOPES + 49));
 }
 

@@ -8,7 +8,7 @@
 
 #define CELLS (VISITORS_BUCKETS * VISITORS_BUCKET_CELLS)
 #define SCOPES 8
-#define VISITORS 100 /* of each scope */
+#define VISITORS 100 /* visitors per scope */
 
 static struct visitors table;
 

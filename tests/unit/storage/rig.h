@@ -60,7 +60,7 @@ struct rig {
     uint8_t lineage[RAFT_LINEAGE_BYTES];
     unsigned resumes;
     struct msg_resume resume;      /* the last one */
-    uint64_t applied_index;        /* of the last APPLIED, or RESUME */
+    uint64_t applied_index;        /* the index of the last APPLIED, or RESUME */
     unsigned reports;              /* APPLIEDs */
     unsigned proposals;            /* those not dropped are appended and sent */
     struct msg_snapshot_made made; /* the last one; its sum is made_sum */
@@ -72,11 +72,11 @@ struct rig {
     struct link *gateway;
     struct rig_result results[RIG_ENTRIES]; /* by sequence */
     unsigned result_count;
-    unsigned other_results; /* of RIG_OTHER_SESSION, however often */
+    unsigned other_results; /* results for RIG_OTHER_SESSION, repeats included */
     uint64_t next_sequence;
     bool is_anonymous;         /* it sends no SESSION when it connects */
     unsigned applied_at_count; /* APPLIED_ATs */
-    uint64_t applied_at_index; /* of the last one */
+    uint64_t applied_at_index; /* the index of the last one */
     /* what else it is sent; NULL: nothing else may come */
     void (*on_other)(enum msg type, struct unpack *body);
 };
@@ -90,7 +90,7 @@ void rig_fini(void);
 void rig_start(void); /* the process; returns when it is ready */
 void rig_spawn(void); /* does not wait */
 void rig_kill(int signal_number);
-int rig_wait_exit(void);                  /* and for the end of its links; waitpid's status */
+int rig_wait_exit(void); /* also waits for the end of its links; returns waitpid's status */
 void rig_send_control(char control_byte); /* sends a byte as the supervisor */
 
 void rig_open_raft(void);

@@ -19,7 +19,7 @@
 #include "tests/unit/lib/ports.h"
 
 #define FAKES_TEXT_BYTES (256 << 10)
-#define FAKES_FLAGS_FIELD 9 /* of /proc/<pid>/stat */
+#define FAKES_FLAGS_FIELD 9 /* the field of the flags in /proc/<pid>/stat */
 #define FAKES_EXITING 0x4   /* PF_EXITING: set before a process closes its files, and for good */
 
 char fakes_folder[64];

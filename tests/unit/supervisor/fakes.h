@@ -33,16 +33,16 @@ void fakes_uninstall(enum proc proc);
 void fakes_install(enum proc proc);
 
 void fakes_start(void);
-pid_t fakes_pid(void);   /* of the supervisor */
-int fakes_wait(void);    /* for its end; the exit status */
-void fakes_forget(void); /* it was waited for already */
+pid_t fakes_pid(void);   /* the supervisor's pid */
+int fakes_wait(void);    /* waits for the supervisor's end; returns the exit status */
+void fakes_forget(void); /* the supervisor was waited for already */
 
 pid_t fakes_worker(const char *name);                       /* the pid of its last start */
 unsigned fakes_traced(const char *name, const char *what);  /* how often it happened */
 unsigned fakes_logged(const char *event, const char *more); /* lines with both; event may be "" */
 uint64_t fakes_traced_ms(const char *name, const char *what, unsigned which); /* boot time */
 bool fakes_is_alive(pid_t pid);
-bool fakes_state_has(const char *name, const char *line);    /* of its last start */
+bool fakes_state_has(const char *name, const char *line);    /* checks the worker's last start */
 uint64_t fakes_state_hex(const char *name, const char *key); /* the number after "SigIgn:" */
 
 #define FAKES_WAIT_FOR(condition)                                                                  \

@@ -12,7 +12,7 @@
 #include "procs/worker/apply/verdicts.h"
 
 #define TRIO_ENTRIES 2048
-#define TRIO_LIMIT_BYTES (9u << 20) /* of each part */
+#define TRIO_LIMIT_BYTES (9u << 20) /* the limit of each part */
 #define TRIO_WIRE 16                /* messages under way from one worker to another */
 
 enum { STORAGE, CACHEQ, EVENTS }; /* PROC_WORKER_SLOT */
@@ -36,7 +36,7 @@ struct trio_worker {
     struct verdicts verdicts;
     struct backlog backlog;
     uint64_t streamed_index;
-    enum verdicts_step step; /* of the last shared entry */
+    enum verdicts_step step; /* the step of the last shared entry */
     struct trio_wire from[PROC_WORKER_COUNT];
 };
 
@@ -58,7 +58,7 @@ extern struct trio {
     struct trio_entry log[TRIO_ENTRIES]; /* by index */
     uint64_t last_index;
     unsigned message_count, disagreements;
-    uint64_t undone_evictions; /* by rollbacks */
+    uint64_t undone_evictions; /* evictions that rollbacks have undone */
     enum trio_fault fault;
 } trio;
 
@@ -77,8 +77,9 @@ void trio_add_slot(struct trio_entry *entry, uint64_t name, uint64_t number);
 
 void trio_stream(unsigned slot, uint64_t entries);
 bool trio_transmit(unsigned from, unsigned to); /* false: no message is under way */
-void trio_apply(unsigned slot, unsigned items); /* of the backlog; does not commit the last ones */
-void trio_end_turn(unsigned slot);              /* commits, and sends what the worker owes */
+/* Applies items of the backlog; does not commit the last ones. */
+void trio_apply(unsigned slot, unsigned items);
+void trio_end_turn(unsigned slot); /* commits, and sends what the worker owes */
 void trio_kill(unsigned slot, bool loses_map);
 /* Runs until nothing happens any more. False: a worker has not reached the end of the log. */
 bool trio_settle(void);

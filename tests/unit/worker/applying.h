@@ -16,7 +16,7 @@ extern struct applier applier;
 extern unsigned applied_count;
 extern unsigned stored_count;  /* the same for its store */
 extern uint32_t applied_level; /* context->level of the last command */
-extern uint32_t applied_crc;   /* of the last command's key and value */
+extern uint32_t applied_crc;   /* the checksum of the last command's key and value */
 extern uint64_t next_stamp_ms;
 
 void applying_init(void); /* also swallows the log */
@@ -47,7 +47,7 @@ struct slice command_bump(int64_t delta);
 unsigned count_records(uint64_t session, unsigned *all);
 
 void expect_result(struct session_result result, uint64_t index, int error);
-/* at the index of the last entry */
+/* Like expect_result, at the index of the last entry. */
 void expect_here(struct session_result result, int error);
 
 #endif

@@ -15,7 +15,7 @@ TestSuite(keyed, .init = applying_init, .fini = applying_fini, .timeout = 60);
 #define MANY 1000000
 
 static uint64_t next_sequence;
-static struct replay replay; /* of the last result, if it was one */
+static struct replay replay; /* the last result, if it was a replay */
 
 static void begin(void)
 {

@@ -13,11 +13,11 @@
 struct attempt {
     uint8_t scope;
     uint64_t name, number;
-    int64_t delta; /* of a bump, which is also the body */
+    int64_t delta; /* a bump's delta, which is also the body */
 };
 
 static uint64_t next_sequence, places, limit_bytes;
-static struct replay replay; /* of the last result, if it was one */
+static struct replay replay; /* the last result, if it was a replay */
 
 static struct session_result apply(const struct command *command, struct slice inner)
 {
@@ -196,7 +196,8 @@ static uint64_t model_large_bytes(int64_t delta)
 static int model_admit(struct attempt attempt, const struct known *last)
 {
     const uint64_t bytes = model_large_bytes(attempt.delta), old = model_large_bytes(last->delta);
-    uint64_t count[2] = {1, 1}, large[2] = {bytes - old, bytes - old}; /* of all, of the scope */
+    /* Each pair has the total, and then the scope's part. */
+    uint64_t count[2] = {1, 1}, large[2] = {bytes - old, bytes - old};
     for (unsigned i = 0; i < 2 * SCOPES * NAMES; i++) {
         const unsigned table = i / (SCOPES * NAMES), scope = i / NAMES % SCOPES;
         const int64_t delta = known[table][scope][i % NAMES].delta;

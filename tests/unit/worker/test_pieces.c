@@ -198,7 +198,7 @@ Test(pieces, those_that_do_not_fit_together_are_refused)
     expect_here(submit(&command), E_BAD_COMMAND); /* would overlap */
     command.offset = 0;
     command.pieces = 0;
-    expect_here(submit(&command), E_BAD_COMMAND); /* of no command */
+    expect_here(submit(&command), E_BAD_COMMAND); /* the piece belongs to no command */
     expect_here(put(5, whole, 0), 0);
     expect_here(put(5, whole, 0), E_BAD_COMMAND); /* there already */
     expect_here(put(5, longer, PIECE), E_BAD_COMMAND);

@@ -18,7 +18,7 @@
 #define BOOT_A "aaaaaaaa-0000-4000-8000-000000000000"
 
 static char parent[64], folder[80];
-static uint64_t token;    /* of the run */
+static uint64_t token;    /* identifies the run */
 static char warned[4096]; /* what was logged as a warning or worse */
 
 static void keep_warnings(enum log_level level, const char *line, void *arg)
