@@ -6,12 +6,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "insic/net/blob.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "base/os/file.h"
 #include "base/version.h"
 #include "insic/command.h"
+#include "insic/net/blob.h"
 #include "insic/net/download.h"
 #include "insic/net/url.h"
 #include "insic/text/condition.h"

@@ -1,4 +1,5 @@
-/* prefetch.h - has the disk read the pages of the next entries together (shm/records/map_prefetch.h).
+/* prefetch.h - has the disk read the pages of the next entries together
+ * (shm/records/map_prefetch.h).
  *
  * The worker waits for a prefetch, so one should be no longer than a turn. The number of keys in it
  * follows the speed of the disk, down to those of a single entry.

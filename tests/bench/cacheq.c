@@ -12,13 +12,13 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "procs/cacheq/cacheq.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/os/path.h"
 #include "base/rng.h"
 #include "base/version.h"
 #include "procs/cacheq/admission.h"
+#include "procs/cacheq/cacheq.h"
 #include "procs/cacheq/eviction.h"
 #include "procs/worker/apply/applier.h"
 

@@ -2,7 +2,6 @@
  * Functions that return false have built a refusal. */
 #include <stdio.h>
 
-#include "shm/records/blobs.h"
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/utf8.h"
@@ -25,6 +24,7 @@
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
 #include "shm/map/map_ahead.h"
+#include "shm/records/blobs.h"
 
 static bool blobs_take_key(struct request *request, struct slice *key)
 {

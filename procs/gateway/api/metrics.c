@@ -6,7 +6,6 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "shm/pages/metrics.h"
 #include "base/backup/archive/archive_mark.h"
 #include "base/check.h"
 #include "base/clock.h"
@@ -17,6 +16,7 @@
 #include "procs/gateway/api/metrics_tenants.h"
 #include "procs/gateway/api/metrics_text.h"
 #include "procs/gateway/request/write.h"
+#include "shm/pages/metrics.h"
 
 #define METRICS_TEXT_TYPE "text/plain; version=0.0.4; charset=utf-8"
 #define METRICS_WORDS (METRICS_BUCKETS + 1) /* words per histogram */

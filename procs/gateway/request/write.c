@@ -4,10 +4,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "procs/gateway/json/write.h"
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/apikeys.h"
 #include "procs/gateway/request/audit.h"
