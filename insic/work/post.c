@@ -1,4 +1,4 @@
-/* post.c - decides when a route gets probes and jobs, and settles each job by its reply. */
+/* post.c - sends probes and jobs as post_policy.h decides, and settles each job by its reply. */
 #include "insic/work/post.h"
 
 #include <stdatomic.h>
@@ -9,37 +9,26 @@
 #include "base/model/token.h"
 #include "insic/child/relay.h"
 #include "insic/text/print.h"
+#include "insic/work/post_policy.h"
 #include "insic/work/route.h"
 
-#define POST_TRUST_MS 1000    /* after an outcome, a job needs no probe for this long */
-#define POST_REST_MS 1000     /* after a 429 */
 #define POST_QUIET_MS 600000  /* after this time without a 429, the next one is reported again */
-#define POST_TURN_TIMES 5     /* a rate limiter lets a request pass within this many refusal_ms */
 #define POST_CHECK_TRIES 3    /* of a probe with a wrong secret */
 #define POST_CHECK_POLL_MS 50 /* while another slot sends those */
 #define POST_LINE_BYTES 300   /* of a problem, in a message */
 
 struct post_pool { /* in memory that all slots share */
-    /* A bit for each class of statuses with which probes have failed since one has passed. */
-    _Atomic unsigned failures;
-    _Atomic bool has_outage;         /* one of those failures cannot be due to a rate limiter */
+    struct post_history history;
     _Atomic uint64_t quiet_until_ms; /* boot time until which a 429 is not reported */
-    _Atomic uint64_t outcome_ms;     /* boot time of the last outcome */
-    _Atomic uint64_t job_outcome_ms; /* the same, without probes */
     _Atomic bool has_reported_unused;
     _Atomic bool is_checking, is_checked; /* that the route refuses wrong secrets */
 };
 
-struct post { /* one slot; the times are boot time */
+struct post { /* one slot */
     struct work *work;
     struct work_route route;
     struct post_pool *pool;
-    bool is_ready;             /* the slot may take a job */
-    uint64_t trusted_until_ms; /* a later job needs a probe */
-    uint64_t rest_until_ms;    /* the slot sends nothing before */
-    bool was_unavailable;      /* its last job got REPLY_UNAVAILABLE */
-    bool is_throttled;         /* its last job, or a probe since then, has met a rate limiter */
-    uint64_t lasting_429_ms;   /* when it last began to wait for a probe after a lasting 429 */
+    struct post_policy policy;
 };
 
 /* ---- probes ---- */
@@ -64,60 +53,45 @@ static void post_report_throttling(const struct post *post, const struct route_r
                     post->route.target.name, reply->answer.status);
 }
 
-/* Another class of status is reported too, so that a late start does not hide a wrong secret. */
 static void post_report_outage(const struct post *post, const struct route_reply *reply)
 {
-    const unsigned bit = 1u << (reply->answer.status / 100 % 10);
     const char *advice = route_advise(reply);
-    if (reply->kind != REPLY_UNAVAILABLE)
-        atomic_store(&post->pool->has_outage, true);
-    if ((atomic_fetch_or(&post->pool->failures, bit) & bit) == 0)
-        print_error(post->work->is_burst ? "Error" : "Warning",
-                    "%s is not ready, so jobs wait: %.*s%s%s", post->route.target.name,
-                    POST_LINE_BYTES, reply->problem, advice ? "; " : "", advice ? advice : "");
-}
-
-static void post_learn(struct post *post, const struct route_reply *reply)
-{
-    post->is_ready = reply_has_outcome(reply);
-    post->trusted_until_ms = clock_boot_ms() + POST_TRUST_MS;
-    if (post->is_ready)
-        atomic_store(&post->pool->outcome_ms, clock_boot_ms());
+    print_error(post->work->is_burst ? "Error" : "Warning",
+                "%s is not ready, so jobs wait: %.*s%s%s", post->route.target.name, POST_LINE_BYTES,
+                reply->problem, advice ? "; " : "", advice ? advice : "");
 }
 
 static enum reply_kind post_probe(struct post *post)
 {
     struct route_reply reply;
     route_probe(&post->route, post->route.secret, &reply);
-    post_learn(post, &reply);
-    if (reply.kind == REPLY_READY) {
-        atomic_store(&post->pool->has_outage, false);
-        if (atomic_exchange(&post->pool->failures, 0) != 0)
-            print_note("The route is ready.");
-    } else if (reply.kind == REPLY_THROTTLED) {
-        post->is_throttled = true;
-        post->rest_until_ms = clock_boot_ms() + reply.delay_ms;
+    const bool has_failed = reply.kind != REPLY_READY && reply.kind != REPLY_THROTTLED;
+    if (has_failed && child_is_stopping()) /* insic may have closed the connection itself */
+        return reply.kind;
+    const bool is_news = post_policy_learn_probe(&post->policy, &reply, clock_boot_ms());
+    if (reply.kind == REPLY_THROTTLED)
         post_report_throttling(post, &reply);
-    } else if (!child_is_stopping()) {
+    else if (is_news && has_failed)
         post_report_outage(post, &reply);
-    }
+    else if (is_news)
+        print_note("The route is ready.");
     return reply.kind;
 }
 
 /* Returns when the route is ready, or insic stops. A burst waits only for a rate limiter. */
 static int post_await_route(struct post *post)
 {
+    struct post_policy *policy = &post->policy;
     const uint64_t burst_until_ms = clock_boot_ms() + post->work->client->options->timeout_ms;
-    for (uint64_t failures = 1; post_wait_until(post->rest_until_ms) && !post->is_ready;
-         failures++) {
+    for (uint64_t failures = 1;
+         post_wait_until(policy->rest_until_ms) && !post_policy_is_ready(policy); failures++) {
         const enum reply_kind kind = post_probe(post);
         if (kind == REPLY_READY || child_is_stopping())
             break;
-        const uint64_t next_ms = clock_boot_ms() + work_pause_ms(failures);
-        post->rest_until_ms = MAX(post->rest_until_ms, next_ms);
+        post_policy_rest(policy, clock_boot_ms() + work_pause_ms(failures));
         if (post->work->is_burst && kind != REPLY_THROTTLED)
             return E_IO;
-        if (post->work->is_burst && post->rest_until_ms > burst_until_ms) {
+        if (post->work->is_burst && policy->rest_until_ms > burst_until_ms) {
             print_error("Error", "no probe passes the route's rate limit within --timeout");
             return E_IO;
         }
@@ -168,8 +142,9 @@ static int post_check_secret(struct post *post)
 static int post_prepare(void *arg)
 {
     struct post *post = arg;
+    post->policy.refusal_ms = post->work->refusal_ms; /* only work_serve sets that */
     const int error = post_await_route(post);
-    return post->is_ready ? post_check_secret(post) : error;
+    return post_policy_is_ready(&post->policy) ? post_check_secret(post) : error;
 }
 
 /* ---- settling a job ---- */
@@ -196,24 +171,10 @@ static int post_commit(struct post *post, struct route_reply *reply)
     return post_fail(post, reply, work_retry_delay_ms(post->work));
 }
 
-static bool post_has_recent_outcome(const struct post *post)
-{
-    return clock_boot_ms() <
-           atomic_load(&post->pool->outcome_ms) + POST_TURN_TIMES * post->work->refusal_ms;
-}
-
-/* The next job gets no probe, because that would take its turn at the rate limiter. But if nothing
- * passes for long, the slot probes again: jobs that keep returning would hide a stalled queue. It
- * does so only once until a job passes, or probes would take every turn where turns are rare. */
 static int post_throttle(struct post *post, const struct route_reply *reply)
 {
-    const bool has_waited = post->lasting_429_ms > atomic_load(&post->pool->job_outcome_ms);
     post_report_throttling(post, reply);
-    post->is_ready = has_waited || post_has_recent_outcome(post);
-    if (!post->is_ready)
-        post->lasting_429_ms = clock_boot_ms();
-    post->is_throttled = true;
-    post->rest_until_ms = clock_boot_ms() + POST_REST_MS;
+    post_policy_throttle(&post->policy, clock_boot_ms());
     return work_give_back(post->work, reply->has_delay ? reply->delay_ms : POST_REST_MS);
 }
 
@@ -262,37 +223,21 @@ static int post_settle(struct post *post, struct route_reply *reply)
 
 /* ---- sending it ---- */
 
-/* A job that an outage has failed must not fail again in a slot that has not met the outage yet. */
 static bool post_may_send(struct post *post)
 {
-    if (post->is_throttled && !atomic_load(&post->pool->has_outage)) /* see post_throttle */
-        return true;
-    if (clock_boot_ms() < post->trusted_until_ms && atomic_load(&post->pool->failures) == 0)
+    if (!post_policy_needs_probe(&post->policy, clock_boot_ms()))
         return true;
     return post_probe(post) == REPLY_READY && !child_is_stopping() &&
            !atomic_load(&post->work->lease.is_lost);
 }
 
-/* Maintenance refuses probes too. So a 503 comes from a rate limiter if a probe passes right after
- * it, or has passed between two of them. There, probes could otherwise take every turn. But if
- * nothing passes for long, maintenance has begun meanwhile. */
-static bool post_meets_limiter(struct post *post)
-{
-    return (post->was_unavailable && post_has_recent_outcome(post)) ||
-           post_probe(post) == REPLY_READY;
-}
-
 static void post_send(struct post *post, struct route_reply *reply)
 {
     route_send_job(&post->route, reply);
-    post_learn(post, reply);
-    post->is_throttled = false;
-    if (reply_has_outcome(reply))
-        atomic_store(&post->pool->job_outcome_ms, clock_boot_ms());
-    const bool is_unavailable = reply->kind == REPLY_UNAVAILABLE;
-    if (is_unavailable && post_meets_limiter(post))
+    const enum post_limiter limiter = post_policy_learn_job(&post->policy, reply, clock_boot_ms());
+    if (limiter == POST_LIMITER ||
+        (limiter == POST_LIMITER_IF_PROBE_PASSES && post_probe(post) == REPLY_READY))
         reply->kind = REPLY_THROTTLED;
-    post->was_unavailable = is_unavailable;
 }
 
 static int post_deliver(void *arg)
@@ -310,6 +255,7 @@ static int post_deliver(void *arg)
 int post_serve(struct work *work, const struct arguments *arguments)
 {
     struct post post = {.work = work, .pool = child_share(sizeof(*post.pool))};
+    post.policy.history = &post.pool->history;
     int error = route_open(&post.route, work, arguments);
     work_name_subject(work);
     if (error == 0)
