@@ -1,62 +1,56 @@
 #!/usr/bin/python3
 """Runs targets of make one after the other, also after a failure, and reports what they took.
 
-    stages.py run FOLDER [--resume] [--only TARGET]... [--make COMMAND] STAGE...
+    stages.py run FOLDER [--resume] [--only NAME]... [--make COMMAND] [PART:] STAGE...
     stages.py report FOLDER...
 
 A stage is a target with its variables, such as 'sim SEEDS=2000'. Its suites (suite.py) keep their
-results in FOLDER. `run` ends with a table of the stages, and fails if one has failed.
+results in FOLDER. A word such as `cluster:` names the *part* that the following stages form. `run`
+ends with a table of the stages, and fails if one has failed.
 
 FOLDER also keeps the commit and the sources with which each stage last ran. --resume leaves out the
-stages that have passed with the same variables, and --only runs just the named ones. The table
-names the folders that have changed since, so that a person can decide which stages to run again.
-Runs of different stages may share FOLDER at the same time.
+stages that have passed with the same variables, and --only runs just the named parts or targets.
+The table names the folders that have changed since, so that a person can decide which stages to run
+again. Runs of different stages may share FOLDER at the same time.
 
-A stage that begins with `+` or `&` runs ahead of its turn, in a lane of its own: those with the
-same sign run in their order, from the start. The lane `+` competes with the other stages. The lane
-`&` gets only the processor time that they leave while they wait. At its turn, the run waits for
-such a stage. The table shows that wait, and then the stage's own time.
-
-`report` prints the table for earlier runs, and their slowest tests.
+`report` prints the table for earlier runs, their suites, and their slowest tests.
 """
 
 import argparse
 import collections
-import contextlib
 import dataclasses
 import fcntl
 import hashlib
+import itertools
 import json
 import os
 import re
 import shlex
 import shutil
-import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import suite
 
-RECORD = "record"  # a file in FOLDER
+RECORD = "stages"  # a file in FOLDER
 SLOWEST_TESTS = 20
-LANES = {"+": False, "&": True}  # the sign of each lane, and whether it is idle
 NARROWING = ("SHORT", "DRIVERS", "PYTEST_ARGS", "LAYER", "FILTER")  # also from the environment
-CHOOSING = ("RESUME", "ONLY", "CI_PARTS", "AHEAD")  # these change no stage
+CHOOSING = ("RESUME", "ONLY", "CI_PARTS")  # these change no stage
 VERDICTS = {True: "ok", False: "FAILED", None: "to do"}
 
 
 @dataclasses.dataclass
 class Stage:
     name: str
+    part: str = ""
     has_passed: bool | None = None  # None: it has not run
     seconds: float = 0
+    cpu_seconds: float = 0
     commit: str = ""
     sources: dict[str, str] = dataclasses.field(default_factory=dict)  # of digest_sources
     variables: list[str] = dataclasses.field(default_factory=list)  # of narrowing_variables
-    lane_seconds: float | None = None  # its own time, if it ran ahead
 
 
 def git(*arguments: str) -> str:
@@ -95,33 +89,48 @@ def read_stages(folder: Path) -> list[Stage]:
     return [Stage(**one) for one in json.loads(record.read_text())] if record.exists() else []
 
 
-def record_stages(folder: Path, names: list[str], *ended: Stage) -> None:
-    """Keeps what other runs have recorded meanwhile."""
+def record_stages(folder: Path, parts: dict[str, str], *ended: Stage) -> None:
+    """Keeps what other runs have recorded meanwhile. parts: the part of each stage."""
     with open(folder / f"{RECORD}.lock", "wb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         known = {stage.name: stage for stage in [*read_stages(folder), *ended]}
-        stages = [dataclasses.asdict(known.get(name, Stage(name))) for name in names]
+        stages = [
+            dataclasses.asdict(known.get(name, Stage(name))) | {"part": part}
+            for name, part in parts.items()
+        ]
         written = folder / f"{RECORD}.new"
         written.write_text(json.dumps(stages))
         written.replace(folder / RECORD)
 
 
+def print_row(verdict: str, seconds: float, cpu_seconds: float, name: str) -> None:
+    times = ("{}:{:02}".format(*divmod(round(one), 60)) for one in (seconds, cpu_seconds))
+    print("{:<7}{:>7}{:>10}  {}".format(verdict, *times, name))
+
+
+def print_sum(stages: list[Stage], name: str) -> None:
+    print_row("", sum(one.seconds for one in stages), sum(one.cpu_seconds for one in stages), name)
+
+
 def print_stages(stages: list[Stage]) -> None:
-    def minutes(seconds: float) -> str:
-        return "{}:{:02}".format(*divmod(round(seconds), 60))
-
-    def row(verdict: str, seconds: float, name: str) -> None:
-        print(f"{verdict:<7}{minutes(seconds):>7}  {name}")
-
     sources = digest_sources()
-    print("\nstages, in minutes:")
-    for stage in stages:
-        own = [] if stage.lane_seconds is None else [f"({minutes(stage.lane_seconds)} in its lane)"]
-        name = " ".join([stage.name, *stage.variables, *own])
-        row(VERDICTS[stage.has_passed], stage.seconds, name)
-        if stage.commit and (changed := changed_places(stage.sources, sources)):
-            print(f"{'':18}at {stage.commit}; changed since: {' '.join(changed)}")
-    row("", sum(stage.seconds for stage in stages), "all")
+    print("\n       minutes processor  stage")
+    for part, group in itertools.groupby(stages, lambda stage: stage.part):
+        members = list(group)
+        for stage in members:
+            name = " ".join([stage.name, *stage.variables])
+            print_row(VERDICTS[stage.has_passed], stage.seconds, stage.cpu_seconds, name)
+            if stage.commit and (changed := changed_places(stage.sources, sources)):
+                print(f"{'':28}at {stage.commit}; changed since: {' '.join(changed)}")
+        if part:
+            print_sum(members, f"= {part}")
+    print_sum(stages, "all")
+
+
+def print_suites(folders: list[Path]) -> None:
+    print("\n       minutes processor  suite")
+    for name, result in sorted(suite.read_results(folders), key=lambda one: -one[1]["cpu_seconds"]):
+        print_row(VERDICTS[not result["failed"]], result["seconds"], result["cpu_seconds"], name)
 
 
 def print_slowest(folders: list[Path]) -> None:
@@ -135,85 +144,66 @@ def print_slowest(folders: list[Path]) -> None:
         print(f"{seconds:6.1f}  {name}: {test}")
 
 
-@contextlib.contextmanager
-def run_lane(commands: list[list[str]], is_idle: bool) -> Iterator[Iterator[list[int]]]:
-    """Runs the commands in order. Yields the status and the seconds of each, when it has ended."""
-    reader, writer = os.pipe()
-    # Linux shares time among sessions first, so an idle lane's session must yield, too.
-    script = ["echo 19 2>/dev/null >/proc/self/autogroup"] if is_idle else []
-    for one in commands:
-        script.append(f"SECONDS=0; {shlex.join(one)} {writer}>&-; echo $? $SECONDS >&{writer}")
-    # With a job server of its own, the lane's make holds no token that the others need.
-    flags = re.sub(r"--jobserver-auth=\S+", "", os.environ.get("MAKEFLAGS", ""))
-    lane = subprocess.Popen(
-        [*(["chrt", "--idle", "0"] if is_idle else []), "bash", "-c", "\n".join(script)],
-        env=os.environ | {"MAKEFLAGS": flags},
-        pass_fds=[writer],
-        start_new_session=True,
-    )
-    os.close(writer)
-    try:
-        with open(reader, encoding="ascii") as lines:
-            yield ([*map(int, line.split())] for line in lines)
-    finally:
-        os.killpg(lane.pid, signal.SIGTERM)  # the group exists until the wait
-        lane.wait()
-
-
-def arguments_of(name: str) -> list[str]:
-    return shlex.split(name.lstrip("".join(LANES)))
+def parse_parts(words: list[str]) -> dict[str, str]:
+    """The part of each stage, in the order of the stages."""
+    parts, part = {}, ""
+    for word in words:
+        if word.endswith(":"):
+            part = word.removesuffix(":")
+        else:
+            parts[word] = part
+    return parts
 
 
 def target_of(name: str) -> str:
-    return arguments_of(name)[0]
+    return shlex.split(name)[0]
 
 
-def run(folder: Path, names: list[str], make: list[str], resumes: bool, only: list[str]) -> int:
-    earlier = {stage.name: stage for stage in read_stages(folder)}
-    stages = {name: earlier.get(name, Stage(name)) for name in names}
+def run_stage(name: str, command: list[str]) -> Stage:
+    stage = Stage(name, commit=git("rev-parse", "--short", "HEAD").strip())
+    sources, begun, used = digest_sources(), time.monotonic(), suite.cpu_seconds()
+    stage.has_passed = subprocess.call(command, close_fds=False) == 0  # make's job server is a pipe
+    stage.seconds, stage.cpu_seconds = time.monotonic() - begun, suite.cpu_seconds() - used
+    # A stage proves nothing about sources that have changed under it.
+    stage.sources = sources | dict.fromkeys(changed_places(sources, digest_sources()), "unknown")
+    stage.variables = narrowing_variables()
+    return stage
+
+
+def run(
+    folder: Path, parts: dict[str, str], make: list[str], resumes: bool, only: list[str]
+) -> int:
     variables = narrowing_variables()
+    passed = [
+        one.name for one in read_stages(folder) if one.has_passed and one.variables == variables
+    ]
     commands = {
-        name: [*make, f"RESULTS={folder}", *arguments_of(name)]
-        for name, stage in stages.items()
-        if (not only or target_of(name) in only)
-        and not (resumes and stage.has_passed and stage.variables == variables)
+        name: [*make, f"RESULTS={folder}", *shlex.split(name)]
+        for name, part in parts.items()
+        if (not only or part in only or target_of(name) in only)
+        and not (resumes and name in passed)
     }
     if re.match(r"\w*n", os.environ.get("MAKEFLAGS", "")):  # make -n proves nothing
         return max((subprocess.call(one, close_fds=False) for one in commands.values()), default=0)
-    if len(commands) == len(stages):
+    if len(commands) == len(parts):
         shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True, exist_ok=True)
-    record_stages(folder, names)
+    record_stages(folder, parts)
 
-    at_first = digest_sources()
-    with contextlib.ExitStack() as running:
-        lanes = {
-            sign: running.enter_context(
-                run_lane([commands[name] for name in commands if name[0] == sign], is_idle)
-            )
-            for sign, is_idle in LANES.items()
-        }
-        for name, command in commands.items():
-            begun, commit = time.monotonic(), git("rev-parse", "--short", "HEAD").strip()
-            if name[0] in lanes:
-                sources, (status, own) = at_first, next(lanes[name[0]], (1, None))
-            else:
-                sources, own = digest_sources(), None
-                status = subprocess.call(command, close_fds=False)  # make's job server is a pipe
-            seconds = time.monotonic() - begun
-            # A stage proves nothing about sources that have changed under it.
-            proven = sources | dict.fromkeys(changed_places(sources, digest_sources()), "unknown")
-            stages[name] = Stage(name, status == 0, seconds, commit, proven, variables, own)
-            record_stages(folder, names, stages[name])
+    ended = []
+    for name, command in commands.items():
+        ended.append(run_stage(name, command))
+        record_stages(folder, parts, ended[-1])
 
     print_stages(read_stages(folder))
     suite.print_total([folder])
-    return 0 if all(stages[name].has_passed for name in commands) else 1
+    return 0 if all(stage.has_passed for stage in ended) else 1
 
 
 def report(folders: list[Path]) -> int:
-    print_stages([stage for folder in folders for stage in read_stages(folder)])
+    print_suites(folders)
     print_slowest(folders)
+    print_stages([stage for folder in folders for stage in read_stages(folder)])
     print()
     suite.print_total(folders)
     return 0
@@ -231,15 +221,14 @@ def main() -> int:
     actions.add_parser("report").add_argument("folders", type=Path, nargs="+")
     asked = parser.parse_args()
     sys.stdout.reconfigure(line_buffering=True)
-    for number in (signal.SIGTERM, signal.SIGHUP):  # so that the stages that run ahead end, too
-        signal.signal(number, signal.default_int_handler)
     if asked.action == "report":
         return report(asked.folders)
-    targets = [target_of(name) for name in asked.stages]
-    if unknown := [one for one in asked.only if one not in targets]:
-        print(f"unknown stage {unknown[0]}; the stages are: {' '.join(targets)}", file=sys.stderr)
+    parts = parse_parts(asked.stages)
+    names = dict.fromkeys([*filter(None, parts.values()), *map(target_of, parts)])
+    if unknown := [one for one in asked.only if one not in names]:
+        print(f"unknown stage {unknown[0]}; choose among: {' '.join(names)}", file=sys.stderr)
         return 2
-    return run(asked.folder, asked.stages, asked.make, asked.resume, asked.only)
+    return run(asked.folder, parts, asked.make, asked.resume, asked.only)
 
 
 if __name__ == "__main__":

@@ -12,13 +12,13 @@ longer than INSI_TEST_SUITE_SECONDS is killed, and fails.
 With --repeat N before FOLDER, the suite runs N times, or until it fails. Each round draws a new
 seed, unless INSI_TEST_SEED is set.
 
-No test gets a second try, with one exception. A test whose only failures are marked as durations
-(system/harness/timing.py, unit/lib/timing.h) runs once more, alone, with the same seed. The
-suite's result and the total name each such test, with the bounds that it missed.
+No test gets a second try. The tests of pytest that have the mark `timing` run after the others, one
+at a time (system/harness/timing.py).
 """
 
 import contextlib
 import dataclasses
+import itertools
 import json
 import os
 import re
@@ -31,10 +31,10 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from system.harness import processes, seeds
-from system.harness.timing import TOO_SLOW
 
 TESTS = Path(os.path.relpath(os.environ.get("INSI_TEST_FOLDER") or Path(__file__).parent))
 PYTEST = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
+NO_TESTS = 5  # an exit status of pytest
 VARIABLES = re.compile(r"INSI_(BUILD|RELEASES|TEST_\w+)")
 SHOWN_LINES = 120  # of one failure; the log has the rest
 CAUSE_CHARACTERS = 600
@@ -53,7 +53,6 @@ class Failure:
     test: str
     text: str
     replay: list[str]
-    is_duration: bool = False  # and nothing else
 
     def cause(self) -> str:
         """One line, for the end of a run whose earlier output may be cut."""
@@ -106,13 +105,8 @@ def run_criterion(command: list[str], log: Path) -> Result:
         if took := re.search(r"\(([\d.]+)s\)", remark):
             result.durations[test] = float(took[1])
         if has_failed:
-            # A remark other than the test's duration names a crash or a timeout.
-            messages = re.findall(r"^ +Assertion failed: (.*)", text, re.MULTILINE)
-            is_duration = bool(messages and re.fullmatch(r"\s*(\([\d.]+s\))?", remark)) and all(
-                message.startswith(TOO_SLOW) for message in messages
-            )
             replay = [command[0], "--filter", test]
-            result.failures.append(Failure(test, f"{remark}\n{text}", replay, is_duration))
+            result.failures.append(Failure(test, f"{remark}\n{text}", replay))
         elif "# SKIP" not in remark:
             result.passed += 1
         elif "test was skipped" not in remark:  # by --filter
@@ -124,6 +118,22 @@ def run_criterion(command: list[str], log: Path) -> Result:
 
 
 def run_pytest(command: list[str], log: Path) -> Result:
+    """The last -m of a command counts, and so does its last -n."""
+    chosen = [marks for flag, marks in itertools.pairwise(command[len(PYTEST) :]) if flag == "-m"]
+    marks = f"({chosen[-1]}) and " if chosen else ""
+    passes = {
+        log: ["-m", f"{marks}not timing"],
+        log.with_stem(f"{log.stem}-timing"): ["-m", f"{marks}timing", *["-n0"] * ("-n" in command)],
+    }
+    result = Result()
+    for path, options in passes.items():
+        add_pytest_pass(result, [*command, *options], path)
+    if not (result.passed or result.skipped or result.failures):
+        result.failures.append(Failure("no test", log.read_text(errors="replace"), command))
+    return result
+
+
+def add_pytest_pass(result: Result, command: list[str], log: Path) -> None:
     report = log.with_suffix(".xml")
     report.unlink(missing_ok=True)
     options = ["junit_family=xunit1", "junit_logging=system-out", "junit_log_passing_tests=false"]
@@ -132,7 +142,7 @@ def run_pytest(command: list[str], log: Path) -> Result:
     )
 
     # A test that fails in its teardown, too, has two elements.
-    result = Result()
+    earlier_failures = len(result.failures)
     tests: dict[str, list[ElementTree.Element]] = {}
     for case in ElementTree.parse(report).iter("testcase") if report.exists() else ():
         name = re.sub(r"@\w+$", "", case.get("name", ""))  # its group in xdist
@@ -144,38 +154,18 @@ def run_pytest(command: list[str], log: Path) -> Result:
         problems = [part for part in parts if part.tag in ("failure", "error")]
         skips = [part.get("message", "") for part in parts if part.tag == "skipped"]
         if problems:
-            is_duration = all(part.get("message", "").startswith(TOO_SLOW) for part in problems)
             text = "\n".join(part.text or "" for part in reversed(parts))
             replay = [*PYTEST, *(word for word in command if word.startswith("--timeout=")), test]
-            result.failures.append(Failure(test, text, replay, is_duration))
+            result.failures.append(Failure(test, text, replay))
         elif skips:
             result.skipped[test] = skips[0]
         else:
             result.passed += 1
-    if status not in (0, 1) or (status == 1 and not result.failures):
+    if status not in (0, NO_TESTS) and (status != 1 or len(result.failures) == earlier_failures):
         result.failures.append(Failure(f"exit status {status}", output, command))
-    return result
 
 
 RUNNERS = {"command": run_command, "criterion": run_criterion, "pytest": run_pytest}
-
-
-def repeat_durations(kind: str, result: Result, log: Path) -> dict[str, str]:
-    """Replaces each failure that is only a duration by the result of one more try. Returns what
-    each of these tests missed at first."""
-    repeated = {}
-    failures, result.failures = result.failures, []
-    for number, failure in enumerate(failures):
-        if not failure.is_duration:
-            result.failures.append(failure)
-            continue
-        repeated[failure.test] = "; ".join(re.findall(f"{TOO_SLOW}.*", failure.text))
-        again = RUNNERS[kind](failure.replay, log.with_stem(f"{log.stem}-again-{number}"))
-        if again.passed == 1 and not again.failures:
-            result.passed += 1
-        else:
-            result.failures += again.failures or [failure]
-    return repeated
 
 
 def describe_skipped(skipped: dict[str, str]) -> list[str]:
@@ -194,14 +184,17 @@ def describe_counts(passed: int, failed: int, skipped: int) -> str:
     return f"{passed} passed, {failed} failed, {skipped} skipped"
 
 
+def cpu_seconds() -> float:
+    """The processor time of this process, and of all descendants that a parent has waited for."""
+    return sum(os.times()[:4])
+
+
 def run_suite(folder: Path, kind: str, name: str, arguments: list[str]) -> int:
     folder.mkdir(parents=True, exist_ok=True)
-    log, begun = folder / f"{name}.log", time.monotonic()
+    log, begun, used = folder / f"{name}.log", time.monotonic(), cpu_seconds()
     seeds.of_run()
     result = RUNNERS[kind]([*PYTEST, *arguments] if kind == "pytest" else arguments, log)
-    repeated = repeat_durations(kind, result, log)
-    notes = [f"repeated: {test} ({missed})" for test, missed in repeated.items()]
-    notes += describe_skipped(result.skipped)
+    notes = describe_skipped(result.skipped)
 
     counts = [result.passed, len(result.failures), len(result.skipped)]
     failed = {failure.test: failure.cause() for failure in result.failures}
@@ -209,9 +202,8 @@ def run_suite(folder: Path, kind: str, name: str, arguments: list[str]) -> int:
     summary = {
         "counts": counts,
         "failed": failed,
-        "repeated": repeated,
         "seconds": seconds,
-        "cpu_seconds": sum(os.times()[:4]),  # with all descendants that a parent has waited for
+        "cpu_seconds": cpu_seconds() - used,
         "durations": result.durations,
     }
     log.with_suffix(".json").write_text(json.dumps(summary))
@@ -244,23 +236,18 @@ def read_results(folders: list[Path]) -> list[tuple[str, dict]]:
 
 
 def print_total(folders: list[Path]) -> None:
-    """Names failures and repeats, and adds up. Prints nothing if no suite has run."""
+    """Names the failures, and adds up. Prints nothing if no suite has run."""
     suites = read_results(folders)
-    repeats = [
-        f"repeated in {name}: {test} ({missed})"
-        for name, suite in suites
-        for test, missed in suite["repeated"].items()
-    ]
     failures = [
         f"failed in {name}: {test} ({cause})"
         for name, suite in suites
         for test, cause in suite["failed"].items()
     ]
-    for line in repeats + failures:
+    for line in failures:
         print(line)
     if suites:
         totals = [sum(suite["counts"][column] for _, suite in suites) for column in range(3)]
-        print(f"total: {describe_counts(*totals)}, {len(repeats)} repeated")
+        print(f"total: {describe_counts(*totals)}")
 
 
 def main(arguments: list[str]) -> int:

@@ -1,4 +1,4 @@
-"""suite.py and stages.py hide no failure, and repeat only durations. `make san` runs this with the
+"""suite.py and stages.py hide no failure, and repeat no test. `make san` runs this with the
 faults that are planted in tests/fake/."""
 
 import json
@@ -18,14 +18,14 @@ FAULTS = [
     ("criterion", "leak"),
     ("criterion", "crash_in_teardown"),
     ("criterion", "wrong_once"),
-    ("criterion", "slow_always"),
-    ("criterion", "slow_and_wrong_once"),
-    ("criterion", "slow_and_crash_once"),
+    ("criterion", "slow_once"),
+    ("criterion", "bound_without_the_mark"),
     ("pytest", "wrong_once"),
-    ("pytest", "slow_always"),
-    ("pytest", "slow_once_without_the_mark"),
-    ("pytest", "slow_and_wrong_once"),
-    ("pytest", "slow_and_wrong_in_teardown_once"),
+    ("pytest", "slow_once"),
+    ("pytest", "wrong_in_teardown_once"),
+    ("pytest", "bound_without_the_mark"),
+    ("pytest", "short_timer_without_a_mark"),
+    ("pytest", "short_flag_without_a_mark"),
     ("pytest", "that_does_not_exist"),
     ("criterion", "that_does_not_exist"),
 ]
@@ -65,7 +65,6 @@ def test_a_fault_fails_the_run_and_names_its_replay(tmp_path, kind, name):
     assert any(line.startswith("replay: ") and name in line for line in run.stdout.splitlines())
     total = report(tmp_path)
     assert re.search(r"^failed in planted: .* \(.+\)$", total, re.MULTILINE)
-    assert ("repeated in planted: " in total) == (name == "slow_always")
 
 
 @pytest.mark.parametrize("kind", ["criterion", "command"])
@@ -79,27 +78,33 @@ def test_a_program_that_hangs_fails_with_its_name(tmp_path, monkeypatch, kind):
 def test_a_passing_suite_prints_one_line(tmp_path, kind):
     run = run_planted(tmp_path, kind, "nothing")
     assert (run.returncode, len(run.stdout.splitlines())) == (0, 1), run.stdout + run.stderr
-    assert re.search(
-        r"in seconds:\n +\d+\.\d  planted: \S+nothing\n\n"
-        r"total: 1 passed, 0 failed, 0 skipped, 0 repeated\n$",
-        report(tmp_path),
-    )
+    table = report(tmp_path)
+    assert re.search(r"processor  suite\nok +\d:\d\d +\d:\d\d  planted\n", table)
+    assert re.search(r"in seconds:\n +\d+\.\d  planted: \S+nothing\n\n", table)
+    assert table.endswith("total: 1 passed, 0 failed, 0 skipped\n")
 
 
-@pytest.mark.parametrize("kind", ["criterion", "pytest"])
-def test_a_missed_duration_is_repeated_and_named(tmp_path, kind):
-    run = run_planted(tmp_path, kind, "slow_once")
-    assert run.returncode == 0 and "repeated: " in run.stdout, run.stdout + run.stderr
+def test_timing_tests_run_last_and_alone(tmp_path):
+    chosen = ["-n", "2", "-m", "not long or extra", "-k", "order_of"]
+    run = suite(tmp_path, "pytest", "planted", f"{TESTS}/fake/planted.py", *chosen)
+    assert run.returncode == 0, run.stdout + run.stderr
+    order = (tmp_path / "order").read_text().splitlines()
+    assert order == 2 * ["together True"] + 2 * ["alone False"]
+
+
+@pytest.mark.parametrize(
+    ("choice", "ran"), [("only", "slow_once"), ("none", "wrong_once")], ids=["only", "none"]
+)
+def test_the_timing_tests_in_c_are_chosen_by_their_mark(tmp_path, monkeypatch, choice, ran):
+    monkeypatch.setenv("INSI_TEST_TIMING", choice)
+    run_planted(tmp_path, "criterion", "*_once")
     result = json.loads((tmp_path / "results/planted.json").read_text())
-    [(test, missed)] = result["repeated"].items()
-    assert test.endswith("slow_once") and re.fullmatch("too slow: .* 2,? .*not below 1", missed)
-    assert report(tmp_path).splitlines()[-2:] == [
-        f"repeated in planted: {test} ({missed})",
-        "total: 1 passed, 0 failed, 0 skipped, 1 repeated",
-    ]
-    if kind == "pytest":
-        first, second = (tmp_path / "tried").read_text().split()
-        assert first == second
+    assert (result["counts"], list(result["failed"])) == ([0, 1, 0], [f"planted/{ran}"])
+
+
+def test_a_suite_that_selects_no_test_fails(tmp_path):
+    run = suite(tmp_path, "pytest", "planted", f"{TESTS}/fake/planted.py", "-k", "misspelled")
+    assert run.returncode == 1 and "no test" in run.stdout
 
 
 @pytest.mark.parametrize(("seed", "distinct"), [("", 3), ("7", 1)])
@@ -124,8 +129,6 @@ MAKEFILE = """
 one two three:
 \t@echo $@$(SIZE) >>ran; [ ! -e fails-$@ ]
 \t@[ ! -e edits-$@ ] || echo >>Makefile
-after-two:
-\t@timeout 120 sh -c 'until grep -q two ran; do sleep 0.05; done'
 """
 
 
@@ -152,8 +155,9 @@ def stages(tmp_path, git, monkeypatch):
     def run(*options, names=STAGES):
         (tmp_path / "ran").write_text("")
         ended = script(tmp_path, "stages.py", "run", "results", *options, *names)
-        table = re.findall(r"^(\w+|to do) +\d+:\d\d  (.*?)(?: \(.*)?$", ended.stdout, re.MULTILINE)
-        assert [name for _, name in table] == names, ended.stdout + ended.stderr
+        table = re.findall(r"^(\w+|to do)(?: +\d+:\d\d){2}  (.*)$", ended.stdout, re.MULTILINE)
+        expected = [name for name in names if not name.endswith(":")]
+        assert [name for _, name in table] == expected, ended.stdout + ended.stderr
         verdicts = [verdict for verdict, _ in table]
         return ended.returncode, (tmp_path / "ran").read_text().split(), verdicts
 
@@ -210,16 +214,10 @@ def test_a_stage_does_not_count_for_sources_that_have_changed_under_it(stages, g
     assert changes(tmp_path) == {"two": "Makefile", "three": "Makefile"}
 
 
-@pytest.mark.parametrize("lane", "+&")
-def test_a_stage_that_runs_ahead_is_waited_for_and_can_fail(stages, tmp_path, lane):
-    (tmp_path / "fails-two").touch()
-    ended = stages(names=["after-two", f"{lane}two", f"{lane}three", "one"])
-    assert ended == (1, ["two", "three", "one"], ["ok", "FAILED", "ok", "ok"])
-    assert len(re.findall(r"\(\d+:\d\d in its lane\)", report(tmp_path))) == 2
-
-
-def test_the_lanes_do_not_wait_for_each_other(stages):
-    assert stages(names=["+after-two", "&two"]) == (0, ["two"], ["ok", "ok"])
+def test_a_part_runs_all_its_stages_and_has_a_sum(stages, tmp_path):
+    names = ["first:", "one", "second:", "two", "three"]
+    assert stages("--only", "second", names=names) == (0, ["two", "three"], ["to do", "ok", "ok"])
+    assert re.findall(r":\d\d  = (\w+)", report(tmp_path)) == ["first", "second"]
 
 
 @pytest.mark.parametrize("flags", ["n", " -- MINUTES=1"])

@@ -41,26 +41,12 @@ Test(planted, wrong_once)
     cr_assert(!is_first_try());
 }
 
-Test(planted, slow_once)
+Test(planted, slow_once, TIMING)
 {
     timing_expect_below(is_first_try() ? 2 : 0, 1);
 }
 
-Test(planted, slow_always)
+Test(planted, bound_without_the_mark)
 {
-    timing_expect_below(2, 1);
-}
-
-Test(planted, slow_and_wrong_once)
-{
-    const bool is_first = is_first_try();
-    timing_expect_below(is_first ? 2 : 0, 1);
-    cr_assert(!is_first);
-}
-
-Test(planted, slow_and_crash_once)
-{
-    const bool is_first = is_first_try();
-    timing_expect_below(is_first ? 2 : 0, 1);
-    CHECK(!is_first);
+    timing_expect_below(0, 1);
 }

@@ -1,5 +1,6 @@
 """Tests with planted faults, for tests/test_suite.py. Each try adds its seed to the file `tried`."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -34,21 +35,33 @@ def test_slow_once(is_first_try):
     timing.expect_below(2 if is_first_try else 0, 1)
 
 
+def test_wrong_in_teardown_once(checked_at_the_end):
+    pass
+
+
+def test_bound_without_the_mark():
+    timing.expect_below(0, 1)
+
+
+def test_short_timer_without_a_mark():
+    timing.note_fields(b'{"key": "jobs", "lease": 2}')
+
+
+def test_short_flag_without_a_mark(insic):
+    insic("--timeout", "500ms", "help")
+
+
 @pytest.mark.timing
-def test_slow_always():
-    timing.expect_below(2, 1)
+@pytest.mark.parametrize("number", range(2))
+def test_order_of_one_alone(number):
+    note_process("alone")
 
 
-def test_slow_once_without_the_mark(is_first_try):
-    timing.expect_below(2 if is_first_try else 0, 1)
+@pytest.mark.parametrize("number", range(2))
+def test_order_of_one_among_others(number):
+    note_process("together")
 
 
-@pytest.mark.timing
-def test_slow_and_wrong_once(is_first_try):
-    timing.expect_below(2 if is_first_try else 0, 1)
-    assert not is_first_try
-
-
-@pytest.mark.timing
-def test_slow_and_wrong_in_teardown_once(is_first_try, checked_at_the_end):
-    timing.expect_below(2 if is_first_try else 0, 1)
+def note_process(kind):
+    with Path("order").open("a") as file:
+        print(kind, "PYTEST_XDIST_WORKER" in os.environ, file=file)

@@ -7,6 +7,7 @@ import subprocess
 import threading
 from dataclasses import dataclass
 
+from harness import timing
 from harness.wait import WAIT_SECONDS, until
 
 BUILD = os.environ.get("INSI_BUILD") or os.path.abspath(
@@ -47,6 +48,7 @@ class Running:
     """insic that goes on until it is ended. A context manager."""
 
     def __init__(self, arguments, **how):
+        timing.note_flags(arguments)
         how.setdefault("stdout", subprocess.PIPE)
         self.process = subprocess.Popen(
             [INSIC, *arguments], stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, **how
@@ -111,6 +113,7 @@ class Tool:
         return environment | self.environment | (more or {})
 
     def __call__(self, *arguments, env=None, stdin=None, **how):
+        timing.note_flags(arguments)
         run = subprocess.run(
             [INSIC, *arguments],
             cwd=self.folder,

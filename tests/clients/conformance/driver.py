@@ -12,7 +12,7 @@ import threading
 
 import pytest
 
-from harness import binaries
+from harness import binaries, timing
 from harness.wait import Timeout
 
 PROGRAMS = os.environ.get("INSI_TEST_CLIENTS") or os.path.join(binaries.SOURCE, "build/clients/bin")
@@ -204,6 +204,7 @@ class Driver:
 
     def send(self, message):
         line = json.dumps(message, default=encode).encode() + b"\n"
+        timing.note_fields(line)
         try:
             with self.sending:
                 while line:

@@ -6,8 +6,11 @@ bytes that no well-behaved client would send there is raw.py."""
 import http.client
 import json
 import ssl
+import threading
 import time
 import urllib.parse
+
+from . import timing
 
 NO_JOB = "j100001"  # well-formed, but no item has it
 BASE = "/db/api/v1"
@@ -92,6 +95,9 @@ class Client:
         try:
             self.connection.request(method, base + path, body=body, headers=sent)
             response = self.connection.getresponse()
+            # The judges of loads, which run in threads, accept any timer that has run out.
+            if body and response.status == 200 and threading.current_thread() is threading.main_thread():
+                timing.note_fields(body)
             return Answer(response.status, response.headers, response.read())
         except TimeoutError as error:
             self.connection.close()

@@ -359,7 +359,7 @@ static void expect_end(int expected)
     cr_assert(WIFEXITED(status) && WEXITSTATUS(status) == expected, "%d", status);
 }
 
-Test(connections, a_stop_without_connections_is_at_once)
+Test(connections, a_stop_without_connections_is_at_once, TIMING)
 {
     uint64_t started_ms = clock_boot_ms();
     fake_supervisor_sends(&fake, PROC_CONTROL_STOP);
@@ -367,7 +367,7 @@ Test(connections, a_stop_without_connections_is_at_once)
     timing_expect_below(clock_boot_ms() - started_ms, 4000);
 }
 
-Test(connections, a_stop_lets_requests_finish_and_idle_connections_go)
+Test(connections, a_stop_lets_requests_finish_and_idle_connections_go, TIMING)
 {
     char bytes[512];
     int idle = client_connect(&fake), busy = client_connect(&fake);

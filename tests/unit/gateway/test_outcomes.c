@@ -185,7 +185,7 @@ Test(outcomes, a_result_that_does_not_come_is_recalled)
     cr_assert_eq(fake.applied, 2);
 }
 
-Test(outcomes, a_session_that_was_forgotten_is_reopened_and_no_write_is_lost)
+Test(outcomes, a_session_that_was_forgotten_is_reopened_and_no_write_is_lost, TIMING)
 {
     fake_start(&fake, NULL);
     expect_call("POST", BASE "/set", SET, 200, NULL);

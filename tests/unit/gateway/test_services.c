@@ -361,7 +361,7 @@ Test(services, a_node_whose_worker_waits_for_space_is_not_ready_and_takes_no_wri
 }
 
 /* Linearizable or not. What has no deadline does not wait. */
-Test(services, before_cluster_time_is_known_nothing_with_a_deadline_is_read)
+Test(services, before_cluster_time_is_known_nothing_with_a_deadline_is_read, TIMING)
 {
     const struct scope scope = root_scope();
     static const char *const targets[] = {

@@ -367,7 +367,7 @@ Test(subscribers, without_a_worker_they_wait_and_are_503_in_the_end)
 
 /* ---- the end ---- */
 
-Test(subscribers, a_planned_stop_reports_1012_and_ends_streams)
+Test(subscribers, a_planned_stop_reports_1012_and_ends_streams, TIMING)
 {
     int status;
     fake_start(&fake, NULL);

@@ -54,7 +54,7 @@ Test(link, two_ends_come_up_and_know_each_other)
     cr_assert_eq(gateway.peer.start_id, 100);
 }
 
-Test(link, the_dialer_may_start_first)
+Test(link, the_dialer_may_start_first, TIMING)
 {
     end_open(&gateway, PROC_GATEWAY, 200);
     for (int i = 0; i < 20; i++)
@@ -110,7 +110,7 @@ Test(link, handlers_may_answer_at_once)
     cr_assert(!gateway.has_gap);
 }
 
-Test(link, a_closed_peer_is_down_and_a_new_one_is_up_again)
+Test(link, a_closed_peer_is_down_and_a_new_one_is_up_again, TIMING)
 {
     open_both();
     end_close(&gateway);

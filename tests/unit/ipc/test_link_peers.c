@@ -61,7 +61,8 @@ static pid_t start_streamer(enum proc proc, uint64_t start_id, int *go_fd)
     return pid;
 }
 
-Test(link_peers, a_peer_killed_in_mid_stream_is_down_at_once_and_its_successor_starts_afresh)
+Test(link_peers, a_peer_killed_in_mid_stream_is_down_at_once_and_its_successor_starts_afresh,
+     TIMING)
 {
     int go[3];
     pid_t pids[3];
@@ -151,19 +152,19 @@ static void kill_peers_of(struct end *survivor, enum proc self)
     timing_expect_below(slowest_ms, 2000);
 }
 
-Test(link_kills, a_listener_outlives_all_its_dialers)
+Test(link_kills, a_listener_outlives_all_its_dialers, TIMING)
 {
     kill_peers_of(&raft, PROC_RAFT);
 }
 
-Test(link_kills, a_dialer_outlives_all_its_listeners)
+Test(link_kills, a_dialer_outlives_all_its_listeners, TIMING)
 {
     kill_peers_of(&gateway, PROC_GATEWAY);
 }
 
 /* ---- peers that hang up at once, or say nothing ---- */
 
-Test(link_peers, dialers_that_hang_up_at_once_do_not_end_the_listening)
+Test(link_peers, dialers_that_hang_up_at_once_do_not_end_the_listening, TIMING)
 {
     const struct sockaddr_un address = raw_address();
     end_open(&raft, PROC_RAFT, 100);
@@ -181,7 +182,7 @@ Test(link_peers, dialers_that_hang_up_at_once_do_not_end_the_listening)
     timing_expect_below(clock_boot_ms() - start_ms, 4000);
 }
 
-Test(link_peers, a_listener_that_hangs_up_at_once_does_not_end_the_dialing)
+Test(link_peers, a_listener_that_hangs_up_at_once_does_not_end_the_dialing, TIMING)
 {
     const struct sockaddr_un address = raw_address();
     int listener = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);

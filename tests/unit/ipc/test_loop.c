@@ -120,7 +120,7 @@ Test(loop, a_timer_may_set_itself_and_clear_another_one_that_is_due)
     cr_assert_eq(victim_count, 0);
 }
 
-Test(loop, a_timer_is_never_early_and_not_late_by_a_scheduler_tick)
+Test(loop, a_timer_is_never_early_and_not_late_by_a_scheduler_tick, TIMING)
 {
     uint64_t best_ns = UINT64_MAX;
     for (int i = 0; i < 200 && best_ns >= 900000; i++) { /* the machine may be busy */

@@ -3,10 +3,19 @@
 #define INSI_TESTS_UNIT_LIB_TIMING_H
 
 #include <criterion/criterion.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <time.h>
 
 #include "base/clock.h"
+
+/* Marks a test that needs something to happen within a time: Test(suite, name, TIMING). make runs
+ * such tests alone. It sets INSI_TEST_TIMING to "only" or "none"; without that, all tests run. */
+#define TIMING_MARK "timing"
+#define TIMING .description = TIMING_MARK
+
+/* Whether the running test has that mark. */
+bool timing_is_marked(void);
 
 /* This process's processor time, which measures work without what other programs take. */
 static inline uint64_t timing_processor_ns(void)
@@ -19,17 +28,16 @@ static inline uint64_t timing_processor_ns(void)
 #define timing_check_below(check, text, duration, bound)                                           \
     do {                                                                                           \
         const uint64_t duration_ = (duration), bound_ = (bound);                                   \
+        cr_assert(timing_is_marked(), "the test lacks the mark TIMING");                           \
         check(duration_, bound_, "too slow: %s is %llu, not below %llu", text,                     \
               (unsigned long long)duration_, (unsigned long long)bound_);                          \
     } while (0)
 
-/* A missed bound fails the test, but does not end it. If nothing else fails, tests/suite.py knows
- * this by the message, and repeats the test once, alone. Both operands have the same unit. */
+/* A missed bound fails the test, but does not end it. Both operands have the same unit. */
 #define timing_expect_below(duration, bound)                                                       \
     timing_check_below(cr_expect_lt, #duration, duration, bound)
 
-/* The same, and it ends the test: for a bound without which the rest would prove nothing. The test
- * must have freed its memory, because a leak would count as another failure. */
+/* The same, and it ends the test: for a bound without which the rest would prove nothing. */
 #define timing_assert_below(duration, bound)                                                       \
     timing_check_below(cr_assert_lt, #duration, duration, bound)
 

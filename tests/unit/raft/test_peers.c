@@ -418,7 +418,7 @@ Test(peers, a_gmac_goes_only_to_a_peer_that_knows_it)
     close(listener);
 }
 
-Test(peers, a_peer_that_takes_nothing_costs_its_bound_and_is_given_up)
+Test(peers, a_peer_that_takes_nothing_costs_its_bound_and_is_given_up, TIMING)
 {
     nodes_init(2, NULL);
     int listener = peers_stuck_listener(1);

@@ -92,17 +92,17 @@ static void ending_check_stop(int how)
     cr_assert_eq(rig_logged("log_tail_cut"), 0);
 }
 
-Test(ending, sigterm_finishes_what_was_taken)
+Test(ending, sigterm_finishes_what_was_taken, TIMING)
 {
     ending_check_stop(SIGTERM);
 }
 
-Test(ending, a_stop_from_the_supervisor_finishes_what_was_taken)
+Test(ending, a_stop_from_the_supervisor_finishes_what_was_taken, TIMING)
 {
     ending_check_stop(0);
 }
 
-Test(ending, a_stop_does_not_wait_for_workers_that_are_gone)
+Test(ending, a_stop_does_not_wait_for_workers_that_are_gone, TIMING)
 {
     rig_start_all();
     rig_close_worker(PROC_STORAGE);
@@ -114,7 +114,7 @@ Test(ending, a_stop_does_not_wait_for_workers_that_are_gone)
     timing_expect_below(clock_boot_ms() - begin, 450);
 }
 
-Test(ending, a_stop_does_not_wait_long_for_a_worker_that_stands_still)
+Test(ending, a_stop_does_not_wait_long_for_a_worker_that_stands_still, TIMING)
 {
     rig_start_all();
     rig_worker_of(PROC_STORAGE)->holds = true;

@@ -342,7 +342,7 @@ Test(snapshot_process, one_whose_file_is_missing_is_damaged)
 }
 
 /* Here another worker found it damaged; it may also have been removed after a newer one. */
-Test(snapshot_process, one_that_is_gone_before_a_worker_opens_it_is_no_damage)
+Test(snapshot_process, one_that_is_gone_before_a_worker_opens_it_is_no_damage, TIMING)
 {
     struct rig_worker *storage = rig_worker_of(PROC_STORAGE), *cacheq = rig_worker_of(PROC_CACHEQ);
     uint64_t kept[16];

@@ -149,7 +149,7 @@ Test(board, a_dropped_lease_leaves_the_rest_of_the_record)
     board_close(&board);
 }
 
-Test(board, readers_give_up_on_a_writer_stopped_half_way_until_the_next_start_of_raft)
+Test(board, readers_give_up_on_a_writer_stopped_half_way_until_the_next_start_of_raft, TIMING)
 {
     struct board *board = open_board(true);
     struct board_lease lease;

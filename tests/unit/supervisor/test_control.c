@@ -332,7 +332,7 @@ Test(control, what_makes_no_sense_is_refused)
     stop();
 }
 
-Test(control, connections_are_limited_and_silent_ones_are_closed)
+Test(control, connections_are_limited_and_silent_ones_are_closed, TIMING)
 {
     int fds[CONTROL_CLIENTS_MAX];
     start_ready();

@@ -64,7 +64,7 @@ TestSuite(node, .init = make_folder, .fini = remove_folder, .timeout = 30);
 
 /* ---- locks ---- */
 
-Test(node, a_second_one_on_the_same_folder_is_refused_until_the_first_lets_go)
+Test(node, a_second_one_on_the_same_folder_is_refused_until_the_first_lets_go, TIMING)
 {
     struct config config;
     struct node first, second;
@@ -81,7 +81,7 @@ Test(node, a_second_one_on_the_same_folder_is_refused_until_the_first_lets_go)
     config_fini(&config);
 }
 
-Test(node, a_lock_that_is_let_go_while_it_is_waited_for_is_taken_at_once)
+Test(node, a_lock_that_is_let_go_while_it_is_waited_for_is_taken_at_once, TIMING)
 {
     struct config config;
     struct node node;

@@ -107,7 +107,7 @@ Test(supervise, a_raft_that_does_not_hand_over_holds_up_the_stop_for_a_bounded_t
     cr_assert_eq(fakes_traced("raft", "end"), 1);
 }
 
-Test(supervise, the_time_to_hand_over_counts_toward_the_time_in_which_gateways_stop)
+Test(supervise, the_time_to_hand_over_counts_toward_the_time_in_which_gateways_stop, TIMING)
 {
     fakes_limits.yield_ms = 2000;
     fakes_limits.stop_gateway_ms = 2500;
@@ -248,7 +248,8 @@ Test(supervise, a_killed_worker_that_takes_its_time_to_end_holds_up_nobody_and_i
     cr_assert_eq(fakes_logged("child_abandoned", ""), 0);
 }
 
-Test(supervise, a_killed_worker_that_does_not_end_is_abandoned_when_the_stop_took_all_its_time)
+Test(supervise, a_killed_worker_that_does_not_end_is_abandoned_when_the_stop_took_all_its_time,
+     TIMING)
 {
     require_root();
     fakes_limits.stop_ms = 600;
