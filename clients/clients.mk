@@ -89,7 +89,7 @@ test-openapi: SEED ?= $(or $(INSI_TEST_SEED),1)
 test-openapi: SUITE_PYTHON := $(OPENAPI_VENV)/bin/python
 test-openapi: all $(OPENAPI_VENV)/installed
 	$(Q)PYTHONHASHSEED=0 HYPOTHESIS_STORAGE_DIRECTORY=$(OPENAPI_VENV)/hypothesis $(SUITE) pytest $@ \
-	    tests/clients/openapi $(PYTEST_ARGS)
+	    $(USUAL_MARKS) tests/clients/openapi $(PYTEST_ARGS)
 
 ## make test-generated  generates clients for Go, Java and Rust from /openapi.json, and runs them
 $(CLIENTS)/rust/bin/cargo:
@@ -165,7 +165,7 @@ test-frameworks: SUITE_PYTHON := $(FRAMEWORKS_VENV)/bin/python
 test-frameworks: all $(FRAMEWORKS_VENV)/installed
 	$(Q)PYTHONPATH=$(FRAMEWORKS_VENV)/tests $(SUITE) pytest $@ $(call PARALLEL,3) \
 	    --asyncio-mode=auto -o asyncio_default_fixture_loop_scope=function \
-	    tests/clients/frameworks $(PYTEST_ARGS)
+	    $(USUAL_MARKS) tests/clients/frameworks $(PYTEST_ARGS)
 
 # ---- Celery -----------------------------------------------------------------------------------
 .PHONY: test-celery test-celery-long
@@ -192,10 +192,11 @@ $(CELERY_VENV)/installed: tests/clients/on_celery/requirements.txt clients/pytho
 ## make test-celery   Celery on INSI, and examples/django; test-celery-long has all upstream tests
 test-celery test-celery-long: SUITE_PYTHON := $(CELERY_VENV)/bin/python
 test-celery: all $(CELERY_VENV)/installed
-	$(Q)$(SUITE) pytest $@ $(call PARALLEL,4) -m 'not long' tests/clients/on_celery $(PYTEST_ARGS)
+	$(Q)$(SUITE) pytest $@ $(call PARALLEL,4) $(USUAL_MARKS) tests/clients/on_celery $(PYTEST_ARGS)
 test-celery-long: all $(CELERY_VENV)/installed
 	$(call install_missing,redis-server,redis-server)
-	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) -m long tests/clients/on_celery $(PYTEST_ARGS)
+	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) -m 'long and not extra' tests/clients/on_celery \
+	    $(PYTEST_ARGS)
 
 # ---- applications -----------------------------------------------------------------------------
 .PHONY: test-apps
@@ -295,15 +296,15 @@ lint-clients-js: $(JS_DIST)
 
 test-clients-js: all $(JS_DIST)
 	$(call install_missing,redis-server,redis-server)
-	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) -m 'not long' tests/clients/test_js.py \
+	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) $(USUAL_MARKS) tests/clients/test_js.py \
 	    tests/clients/test_live_example.py $(PYTEST_ARGS)
 
 ## make test-js-long  the TypeScript library with Jest, Next.js, Deno, old frameworks and proxies
 .PHONY: test-js-long
 test-js-long: all $(JS_DIST) $(BUILD)/nginx
 	$(call install_missing,redis-server,redis-server)
-	$(Q)$(SUITE) pytest $@ -m long tests/clients/test_js.py tests/clients/test_proxies.py \
-	    $(PYTEST_ARGS)
+	$(Q)$(SUITE) pytest $@ -m 'long and not extra' tests/clients/test_js.py \
+	    tests/clients/test_proxies.py $(PYTEST_ARGS)
 
 ## make test-newest-node  the TypeScript library's own tests with Node.js 26 (needs micromamba)
 .PHONY: test-newest-node
@@ -313,7 +314,7 @@ $(CLIENTS)/node%/bin/node:
 test-newest-node: all $(JS_DIST) $(CLIENTS)/node$(NEWEST_NODE)/bin/node
 	$(call install_missing,redis-server,redis-server)
 	$(Q)PATH=$(CLIENTS)/node$(NEWEST_NODE)/bin:"$$PATH" $(SUITE) pytest $@ $(call PARALLEL,2) \
-	    -m 'not long' tests/clients/test_js.py $(PYTEST_ARGS)
+	    -m 'not long or extra' tests/clients/test_js.py $(PYTEST_ARGS)
 
 # ---- Go ---------------------------------------------------------------------------------------
 
@@ -361,7 +362,7 @@ adapters-js: $(JS_DIST)
 FAULT_PROGRAMS := programs-clients $(addprefix adapters-,$(filter python js,$(CHOSEN_LANGUAGES)))
 
 ## make test-faults   all kinds of programs at once, against each fault of a node (DRIVERS=,
-##                    PYTEST_ARGS='-k leader-frozen'; SHORT=1: each kind of fault once)
+##                    PYTEST_ARGS='-k leader-frozen'; SHORT=1: only one fault)
 # One fault at a time: its programs need more than a processor.
 test-faults: all $(FAULT_PROGRAMS)
 	$(Q)$(CHOSEN_PROGRAMS) $(SUITE) pytest $@ $(if $(SHORT),-m 'not long') tests/clients/faults \

@@ -1,9 +1,9 @@
 # tests.mk - what `make test` and `make check` do (included by the top Makefile).
 
-.PHONY: test test-more test-long test-programs test-ahead unit units fakes sim sim-short core-pure \
-	system system-quick system-more system-long system-san test-upgrade releases wakeups nemesis \
-	soak check lint docs-check format format-check tidy cppcheck ruff shellcheck san \
-	san-ahead san-quick failures-are-found
+.PHONY: test test-more test-long test-programs test-tools unit unit-quick unit-timing units fakes \
+	sim sim-short core-pure system system-quick system-more system-long system-smoke system-san \
+	test-upgrade releases wakeups nemesis soak check lint docs-check format format-check tidy \
+	cppcheck ruff shellcheck san san-smoke failures-are-found
 
 C_FILES := $(sort $(shell git ls-files '*.c' '*.h' 2>/dev/null || \
 	find . -name '*.[ch]' -not -path './build*'))
@@ -20,57 +20,84 @@ SUITE    = INSI_BUILD=$(abspath $(BUILD)) $(if $(SEED),INSI_TEST_SEED=$(SEED)) \
 # suites(targets): runs them one after the other, also after a failure, and prints a table of them.
 suites = +$(Q)/usr/bin/python3 tests/stages.py run $(BUILD)/results/$@ --make '$(submake)' \
 	$(if $(filter-out 0,$(RESUME)),--resume) $(ONLY:%=--only %) $(1)
+# in_turn(make, targets): the same without a table, for a target that is itself a stage.
+in_turn = status=0; for target in $(2); do $(1) RESULTS=$(RESULTS) $$target || status=1; done; \
+	exit $$status
 # A suite that hangs fails after this time. Targets whose length the caller chooses have no limit.
 test unit sim-short: export INSI_TEST_SUITE_SECONDS ?= 600
-test-more:           export INSI_TEST_SUITE_SECONDS ?= 3600
-test-long:           export INSI_TEST_SUITE_SECONDS ?= 14400
+test-more:           export INSI_TEST_SUITE_SECONDS ?= 1200
+test-long:           export INSI_TEST_SUITE_SECONDS ?= 3600
+# With SHORT, as in .ci/run, suites leave the cases that repeat a kind of check to `make test-long`.
+USUAL_MARKS := -m 'not long$(if $(SHORT),, or extra)'
 
 ## make test          dependencies, build, and the quick tests: units, short simulation and fuzzing,
-##                    the API on a shared node, and failover and restarts on three nodes
+##                    the API on a shared node, insic, and failover and restarts on three nodes
 ##                    With any target that tests, REPEAT=N runs each suite N times, with new seeds
 # The checks that take seconds come first. They need git, which a user's copy of the sources may lack.
 test: deps
 	+$(Q)[ -z "$$(git ls-files Makefile 2>/dev/null)" ] || $(submake) rules-check docs-check
 	+$(Q)$(submake) test-programs
-	$(call suites,unit 'fuzz-short FUZZ_INPUTS=20000' sim-short system-quick)
+	$(call suites,unit-quick 'fuzz-short FUZZ_INPUTS=20000' sim-short system-quick)
 
 ## make test-more     the other tests that must pass before a change lands (.ci/run calls the
 ##                    linters, make test and this; as root). CI_PARTS= chooses parts of .ci/run
-# With SHORT, suites leave their costly cases to `make test-long`. The system tests are busy, and
-# the libraries' tests mostly wait, so they share the cores in two lanes (stages.py). The suites
-# after +system-more need the cores for themselves. Stages with & use the time that is left, so none
-# of them may depend on a timeout.
 CI_PARTS ?= server clients upgrade san
 # in_part(parts, targets): the targets, if one of these parts is chosen
 in_part = $(if $(filter $(1),$(CI_PARTS)),$(2))
-test-more: export SHORT := 1
+test-more test-tools: export SHORT := 1
 test-more: deps-more
-	+$(Q)$(submake) all $(PRELOADS) test-ahead
+	+$(Q)$(submake) test-tools
 	$(call suites,\
-	    $(call in_part,clients,$(filter-out lint-clients conformance test-faults,$(CLIENT_SUITES))) \
-	    $(call in_part,upgrade,test-upgrade) $(call in_part,server,+system-more) \
-	    $(call in_part,upgrade,released-conformance) \
-	    $(call in_part,clients,'changed-conformance JOBS=2500' test-faults) \
-	    $(call in_part,san,'&san-ahead' san san-quick) \
-	    $(call in_part,server,wakeups '&sim SEEDS=2000') \
-	    $(call in_part,upgrade,'&deps-compatibility' interfaces))
+	    $(call in_part,server,system-more 'sim SEEDS=2000') \
+	    $(call in_part,upgrade,test-upgrade interfaces) \
+	    $(call in_part,san,san san-smoke) \
+	    $(call in_part,clients,$(patsubst conformance,'conformance JOBS=2500',\
+	        $(filter-out lint-clients,$(CLIENT_SUITES)))) \
+	    $(call in_part,server,unit-timing wakeups))
+# What those suites need. One make does all of it, so that it compiles while downloads wait.
+test-tools:
+	+$(Q)$(submake) all $(PRELOADS) $(call in_part,server,test-programs) \
+	    $(call in_part,clients upgrade,deps-clients programs-clients) \
+	    $(call in_part,upgrade,releases deps-compatibility)
 
-## make test-long     before a release: long faults, power cuts, real time limits, system tests under
-##                    sanitizers, long simulation and fuzzing, the soaks, containers (hours).
-##                    RESUME=1 leaves out the parts that have passed; ONLY='lint nemesis' runs those
-## make test-long-report  where each of its parts has passed, and which folders have changed since
-# The stages with & end before soak-programs, which measures processor time.
-LONG_PARTS = unit-long system-long nemesis 'test-upgrade MINUTES=5' system-san link-kills \
-	soak-files test-debian13 conformance test-faults 'test-openapi SEED=$(SEED)' \
-	test-newest-node test-generated test-arm64 test-celery-long test-js-long test-apps \
-	test-import test-dist test-oldest-openssl test-offsite test-containers test-site \
-	test-other-languages '&lint' '&sim-long' '&fuzz-long' soak-programs
+## make test-long     all other tests, in parts of at most 30 minutes (hours in all; as root).
+##                    ONLY='cluster nemesis' runs those parts or targets; RESUME=1 leaves out the
+##                    targets that have passed. CONTRIBUTING.md says which part a change concerns
+## make test-long-report  where each target has passed, and which folders have changed since
+## make test-long-parts   the names of the parts
+LONG_STAGES = \
+	lint: lint \
+	units: unit-long link-kills \
+	simulation: sim-long \
+	fuzzing: fuzz-long \
+	system: 'system-long GROUP=node' \
+	cluster: 'system-long GROUP=cluster' \
+	repairs: 'system-long GROUP=repairs' \
+	san-system: 'system-san GROUP=node' \
+	san-cluster: 'system-san GROUP=cluster' \
+	san-repairs: 'system-san GROUP=repairs' \
+	nemesis: nemesis \
+	upgrade: 'test-upgrade MINUTES=5' \
+	libraries: conformance released-conformance \
+	faults: test-faults \
+	adapters: test-frameworks test-celery test-import test-other-languages \
+	celery: test-celery-long \
+	apps: test-apps \
+	javascript: test-clients-js test-js-long test-newest-node \
+	documents: 'test-openapi SEED=$(SEED)' test-generated test-site \
+	packages: test-dist test-offsite test-containers \
+	debian13: test-debian13 \
+	platforms: test-arm64 test-oldest-openssl \
+	soak-files: 'soak-files MINUTES=25' \
+	soak-programs: soak-programs
 test-long: deps-more
-	+$(Q)$(submake) test-programs
-	$(call suites,$(LONG_PARTS))
-.PHONY: test-long-report sim-long fuzz-long
+	+$(Q)$(submake) all $(PRELOADS)
+	$(call suites,$(LONG_STAGES))
+.PHONY: test-long-report test-long-parts sim-long fuzz-long
 test-long-report:
 	$(Q)/usr/bin/python3 tests/stages.py report $(BUILD)/results/test-long
+test-long-parts:
+	@echo $(patsubst %:,%,$(filter %:,$(LONG_STAGES)))
 
 # Each commit draws other seeds, and always the same ones.
 FRESH_SEED = $(or $(SEED),$(shell printf %d 0x$$(git rev-parse --short=8 HEAD 2>/dev/null || date +%s)))
@@ -149,11 +176,20 @@ $(BUILD)/obj/tests/unit/%.o: private CFLAGS_ALL += -O0 -U_FORTIFY_SOURCE -Wno-fo
 
 units: $(UNITS)
 ## make unit          unit tests, one program per layer (LAYER=shm FILTER='map/*')
-# Many tests wait, so ten run at a time, from two programs.
-unit: $(if $(LAYER),$(LAYER:%=$(BUILD)/tests/unit-%),$(UNITS))
+CHOSEN_UNITS := $(if $(LAYER),$(LAYER:%=$(BUILD)/tests/unit-%),$(UNITS))
+# run_units(programs at once, tests at once in each, what follows the name of each suite)
+run_units = printf '%s\n' $(notdir $^) | xargs -P $(1) -I % env $(SUITE) criterion \
+	%$(3)$(if $(SAN),-san) $(BUILD)/tests/% -j $(2) $(if $(FILTER),--filter $(call quoted,$(FILTER)))
+unit: $(CHOSEN_UNITS)
 	$(if $(FILTER),$(if $(LAYER),,$(error FILTER needs a LAYER, such as LAYER=shm)))
-	$(Q)printf '%s\n' $(notdir $^) | xargs -P 2 -I % env $(SUITE) criterion \
-	    %$(if $(SAN),-san) $(BUILD)/tests/% -j 5 $(if $(FILTER),--filter $(call quoted,$(FILTER)))
+	+$(Q)$(if $(FILTER),$(call run_units,1,1),$(call in_turn,$(submake),unit-quick unit-timing))
+# Many tests wait, so ten run at a time, from two programs. Those with the mark TIMING run alone.
+unit-quick: $(CHOSEN_UNITS)
+	$(Q)export INSI_TEST_TIMING=none; $(call run_units,2,5)
+TIMED_UNITS = $(patsubst tests/unit/%/,$(BUILD)/tests/unit-%,\
+	$(dir $(shell grep -lw TIMING tests/unit/*/test_*.c)))
+unit-timing: $(filter $(TIMED_UNITS),$(CHOSEN_UNITS))
+	$(if $^,$(Q)export INSI_TEST_TIMING=only; $(call run_units,1,1,-timing))
 
 ## make unit-long     the same with all rounds of the random tests, plain and under sanitizers
 .PHONY: unit-long
@@ -165,7 +201,7 @@ unit-long:
 .PHONY: link-kills
 KILLS ?= 10000
 link-kills: $(BUILD)/tests/unit-ipc
-	$(Q)INSI_TEST_KILLS=$(KILLS) $(SUITE) criterion $@ $< -j 2 --filter 'link_kills/*'
+	$(Q)INSI_TEST_KILLS=$(KILLS) $(SUITE) criterion $@ $< -j 1 --filter 'link_kills/*'
 
 # ---- decoders against damaged input: one program per layer, with the samples of its unit tests --
 # With FUZZ=1, by clang, they are run by libFuzzer.
@@ -244,24 +280,31 @@ test-programs: all $(UNITS) $(FUZZERS) $(SIM) $(PRELOADS)
 # tests/pytest.ini explains the marks. loadgroup hands out single tests: the default would give all
 # slow ones to the first process.
 PARALLEL = --dist loadgroup -n $(1)
-system:       MARKS := not long$(if $(SAN), or extra)
-system-quick: MARKS := quick$(if $(SAN), or sanitized)
+system:       MARKS := not long or extra
+system-quick: MARKS := quick and not timing
 system-more:  MARKS := not quick and not long
 system-long:  MARKS := long
+system-smoke: MARKS := sanitized
 TESTS_AT_ONCE := 6
-system-quick: TESTS_AT_ONCE := 3
-# Beside the libraries' tests, the cores are full. More would only bring each test nearer its limits.
-system-more:  TESTS_AT_ONCE := 4
-system system-more: $(BUILD)/busybox $(BUILD)/nginx
+system-quick: TESTS_AT_ONCE := 4
+# GROUP chooses a third of the tests, for the parts of `make test-long`.
+REPAIRS := $(patsubst %,tests/system/cluster/test_%.py,anew bad_days copies damage diagnose \
+	lost_snapshots majority_lost power rejoin restore runbook runbook_alerts second_tries unreadable)
+SYSTEM_TESTS_        := tests/check tests/system
+SYSTEM_TESTS_node    := $(SYSTEM_TESTS_) --ignore tests/system/cluster
+SYSTEM_TESTS_cluster := tests/system/cluster $(REPAIRS:%=--ignore %)
+SYSTEM_TESTS_repairs := $(REPAIRS)
+CHOSEN_GROUP := $(if $(filter command,$(origin GROUP)),$(GROUP))
+system system-more system-long: $(BUILD)/busybox $(BUILD)/nginx
 $(BUILD)/busybox: # for the tarball's test; installing it would replace the system's BusyBox
 	$(Q)! command -v apt-get >/dev/null || \
 	    packaging/deps.sh unpack $@ "$$(dpkg --print-architecture)" busybox-static
 $(BUILD)/nginx: # for docs/operations/browsers.md; installing it would start a server on port 80
 	$(Q)! command -v apt-get >/dev/null || \
 	    packaging/deps.sh unpack $@ "$$(dpkg --print-architecture)" nginx
-system system-quick system-more system-long: all $(PRELOADS)
-	$(Q)$(SUITE) pytest $@$(if $(SAN),-san) $(call PARALLEL,$(TESTS_AT_ONCE)) \
-	    -m '$(MARKS)' tests/check tests/system $(PYTEST_ARGS)
+system system-quick system-more system-long system-smoke: all $(PRELOADS)
+	$(Q)$(SUITE) pytest $@$(CHOSEN_GROUP:%=-%)$(if $(SAN),-san) $(call PARALLEL,$(TESTS_AT_ONCE)) \
+	    -m '$(MARKS)' $(or $(SYSTEM_TESTS_$(CHOSEN_GROUP)),$(error unknown GROUP)) $(PYTEST_ARGS)
 system-san:
 	+$(Q)$(sanitized) system
 
@@ -270,12 +313,11 @@ wakeups: all
 
 ## make test-upgrade  clusters of earlier releases, upgraded node by node under load; with MINUTES=10
 ##                    also in any order, with faults (SEED= to choose them again). SHORT=1: only
-##                    the first release and the last two
+##                    a sample, from the last release
 # One release for each level, from 0 on. They are built once, from this repository's history.
 RELEASES := $(shell awk '/^[0-9]/ { print $$3 }' RELEASES)
 RELEASE_BUILDS := $(RELEASES:%=$(BUILD)/releases/%)
-FEW_RELEASES    = $(firstword $(RELEASES)) $(shell awk '/^[0-9]/ { print $$3 }' RELEASES | tail -n 2)
-CHOSEN_RELEASES := $(addprefix $(BUILD)/releases/,$(if $(SHORT),$(FEW_RELEASES),$(RELEASES)))
+CHOSEN_RELEASES := $(if $(SHORT),$(lastword $(RELEASE_BUILDS)),$(RELEASE_BUILDS))
 # For the tests: a folder for each level, or "-" for a release that is left out.
 RELEASE_FOLDERS := INSI_RELEASES="$(foreach folder,$(RELEASE_BUILDS),$(if \
 	$(filter $(folder),$(CHOSEN_RELEASES)),$(abspath $(folder)),-))"
@@ -377,13 +419,6 @@ lint: deps-check
 	+$(Q)status=0; for linter in $(LINTERS); do \
 	    $(SUITE) command $$linter $(submake) -k -j $$(nproc) say= $$linter || status=1; done; exit $$status
 
-# What `make test-more` builds and installs. AHEAD: a process that has already begun with that.
-test-ahead:
-	+$(call in_part,upgrade clients,$(Q)$(submake) releases deps-clients programs-clients)
-san-ahead:
-	$(if $(AHEAD),$(Q)tail --pid=$(AHEAD) -f /dev/null)
-	+$(Q)$(sanitized) all units fuzzers $(SAN_BUILD)/tests/planted
-
 ## make format        rewrite every C file in the project's style
 format:
 	$(Q)clang-format -i $(C_FILES)
@@ -392,13 +427,9 @@ format-check:
 	$(Q)! LC_ALL=C.UTF-8 grep -nE '.{101}' $(C_FILES) # comments, which it does not break
 TIDIED := $(BUILD)/tidy$(if $(SHORT),-short)
 LINTED := $(filter %.c,$(C_FILES))
-ifdef SHORT
-# The last release has passed. A header is checked with the first source that includes it.
-CHANGED := $(shell git diff --name-only $(lastword $(RELEASES)) -- '*.[ch]' .clang-tidy || \
-	echo .clang-tidy)
-includer = $(or $(wildcard $(1:.h=.c)),$(firstword $(shell git grep -lF '$(notdir $(1))"' -- '*.c')))
-LINTED  := $(if $(filter .clang-tidy,$(CHANGED)),$(LINTED),$(filter $(CHANGED) \
-	$(foreach header,$(filter %.h,$(CHANGED)),$(call includer,$(header))),$(LINTED)))
+# The last release has passed. If the comparison fails, all files are checked.
+ifneq ($(and $(SHORT),$(filter tidy cppcheck,$(MAKECMDGOALS))),)
+LINTED := $(shell tests/docs/changed.py $(lastword $(RELEASES)) || echo $(LINTED))
 endif
 tidy: $(LINTED:%.c=$(TIDIED)/%.ok)
 # The analyzer needs most of the time. It looks for paths that fail, and tests take theirs.
@@ -456,12 +487,13 @@ docs-check:
 rules-check:
 	$(Q)/usr/bin/python3 -m pytest -q tests/docs/test_rules.py && /usr/bin/python3 tests/docs/rules.py
 ## make san           unit tests and fuzzing under AddressSanitizer and UBSan, in build-san
-## make san-quick     the system tests with the marks quick and sanitized, under the same
+## make system-san    the system tests under the same; san-smoke runs a few of them
 san:
-	+$(Q)status=0; for target in failures-are-found unit fuzz-short; do \
-	    $(sanitized) RESULTS=$(RESULTS) FUZZ_INPUTS=20000 $$target || status=1; done; exit $$status
-san-quick:
-	+$(Q)$(sanitized) RESULTS=$(RESULTS) system-quick
+	+$(Q)$(sanitized) units fuzzers $(SAN_BUILD)/tests/planted
+	+$(Q)$(call in_turn,$(sanitized) FUZZ_INPUTS=20000,\
+	    failures-are-found $(if $(SHORT),unit-quick,unit) fuzz-short)
+san-smoke:
+	+$(Q)$(sanitized) RESULTS=$(RESULTS) system-smoke
 
 # Leaks, crashes in a teardown and failures that show only once must fail a suite.
 PLANTED     := $(BUILD)/tests/planted

@@ -4,19 +4,38 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 1 * * *" # the parts of make test-long
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 jobs:
+  plan:
+    runs-on: ubuntu-24.04
+    outputs:
+      commands: ${{ steps.list.outputs.commands }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        run: |
+          case $GITHUB_EVENT_NAME in
+          push | pull_request) printf '.ci/run %s\n' lint server clients upgrade san ;;
+          *) make -s test-long-parts | xargs printf 'make test-long ONLY=%s\n' ;;
+          esac | jq -Rnr '"commands=\([inputs])"' >>"$GITHUB_OUTPUT"
+
   test:
-    name: ${{ matrix.part }}
+    name: ${{ matrix.command }}
+    needs: plan
     strategy:
       fail-fast: false
       matrix:
-        part: [lint, server, clients, upgrade, san]
+        command: ${{ fromJSON(needs.plan.outputs.commands) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     container:
       image: node:20-bookworm # Debian 12, as root
       # Tests create namespaces and mounts, leave orphans to be reaped, and keep nodes in /dev/shm.
@@ -34,4 +53,4 @@ jobs:
           init-shell: none
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update
-      - run: .ci/run ${{ matrix.part }}
+      - run: ${{ matrix.command }}

@@ -56,8 +56,3 @@ released-conformance: all released-programs
 	    $(SUITE) pytest $@ $(call PARALLEL,8) $(RELEASED)/tests/clients/conformance \
 	    $$(sed -n 's|^test|--deselect=clients/conformance/&|p' tests/compatibility/excluded.txt) \
 	    $(PYTEST_ARGS)
-
-# Today's suite, without the tests that released-conformance runs in the same form.
-.PHONY: changed-conformance
-changed-conformance: $(RELEASED)/Makefile
-	+$(Q)INSI_TEST_CHANGED_SINCE=$(RELEASED) $(submake) conformance

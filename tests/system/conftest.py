@@ -24,21 +24,37 @@ DISK_FILES = {
     "unreadable",
     "founding",  # before Linux 6.6, a tmpfs has no extended attributes for users
 }
+# .ci/run takes only a sample of the tests in these folders: those with the mark `gate`.
+COSTLY_FOLDERS = {"cluster", "upgrade", "install", "faults", "frameworks", "on_celery", "openapi"}
 
 
 # ---- order and outcome of tests
 
 
+def marks_of(item):
+    return {mark.name for mark in item.iter_markers()}
+
+
 def is_quick(item):
-    """Whether the test needs only the shared node, and little time."""
+    """Whether the test needs at most the shared node, and little time."""
     fixtures = set(item.fixturenames)
-    marks = {mark.name for mark in item.iter_markers()}
     return (
-        "shared" in fixtures
-        and not fixtures & {"make_cluster", "shared_chromium"}
-        and not marks & {"slow", "long", "timing"}
-        and not item.path.name.endswith("_docs.py")
+        ("shared" in fixtures or item.path.parent.name == "insic")
+        and not fixtures & {"make_cluster", "shared_chromium", *MODULE_FIXTURES}
+        and not marks_of(item) & {"slow", "long", "timing"}
+        and item.path.parent.name != "docs"
     )
+
+
+def is_left_to_the_long_run(item):
+    """Whether the test is of a costly kind, and is not part of its sample."""
+    marks = marks_of(item)
+    is_costly = (
+        item.path.parent.name in COSTLY_FOLDERS
+        or "shared_chromium" in item.fixturenames
+        or "timing" in marks  # it takes the whole machine
+    )
+    return is_costly and not marks & {"gate", "quick", "long"}
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m and xdist read the marks
@@ -46,6 +62,8 @@ def pytest_collection_modifyitems(items):
     last_cases = {item.function: item for item in items if not item.get_closest_marker("long")}
     for item in items:
         if item.get_closest_marker("varied") and item is not last_cases.get(item.function):
+            item.add_marker("extra")
+        if is_left_to_the_long_run(item):
             item.add_marker("extra")
         if item.get_closest_marker("extra"):
             item.add_marker("long")
@@ -95,10 +113,9 @@ def pytest_runtest_call(item):
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item, call):
     report = (yield).get_result()
-    if report.passed and timing.missed:
-        begin = timing.TOO_SLOW if item.get_closest_marker("timing") else "lacks the mark timing:"
-        report.outcome, report.longrepr = "failed", f"{begin} {'; '.join(timing.missed)}"
-    timing.missed.clear()
+    problems = timing.take_problems(marks_of(item)) if call.when != "setup" else []
+    if report.passed and problems:
+        report.outcome, report.longrepr = "failed", "; ".join(problems)
     if report.failed:
         item.stash[FAILED] = True
 

@@ -3,7 +3,6 @@ has a scope, a proxy and clients of its own. A test that takes `driver` or `db` 
 driver."""
 
 import contextlib
-import os
 
 import pytest
 
@@ -11,23 +10,31 @@ from fake_server import FakeServer
 from harness.cluster import Cluster
 from system.conftest import FAILED
 
-from . import released
 from .driver import INSIC, NAMES, Driver
 from .proxy import Proxy
 
 NO_ELECTIONS = {"electionTimeout": "3s"}  # when a busy machine holds up the leader
+OWN_IN_ASYNCIO = {"test_calls", "test_streams", "test_order"}
+
+
+def driver_of(test):
+    return test.callspec.params.get("name") if hasattr(test, "callspec") else None
 
 
 def is_wanted(test):
-    is_of_insic = hasattr(test, "callspec") and test.callspec.params.get("name") == INSIC
-    if is_of_insic and not test.get_closest_marker("also_insic"):
-        return False
-    release = os.environ.get("INSI_TEST_CHANGED_SINCE")
-    return not (release and released.has_test(release, test.path, test.originalname))
+    return driver_of(test) != INSIC or test.get_closest_marker("also_insic")
 
 
 def pytest_collection_modifyitems(items):
+    """Python's drivers share most of the library's code. So asyncio repeats the tests of threads
+    only in the long run, except in the files whose subject it implements by itself."""
     items[:] = filter(is_wanted, items)
+    with_threads = {test.function for test in items if driver_of(test) == "python"}
+    for test in items:
+        is_repeated = test.function in with_threads and test.path.stem not in OWN_IN_ASYNCIO
+        if driver_of(test) == "asyncio" and is_repeated and not test.get_closest_marker("long"):
+            test.add_marker("extra")
+            test.add_marker("long")
 
 
 def run_three(name, **settings):

@@ -21,9 +21,7 @@ WITHOUT_DEADLINES = ["python"]  # nothing interrupts a thread
 LEFT_OUT = os.environ.get("INSI_TEST_NO_ADAPTERS", "").split()  # the languages of adapters
 RECOVERY_SECONDS = 20  # a program that has not continued by then is stuck
 SLACK_SECONDS = 2.5  # beyond a goal, for a busy machine
-# Each kind of fault once. The other cases are long.
-IN_CI = {"all-stalled", "leader-killed", "leader-frozen", "leader-cut-off", "leader-late"}
-IN_CI |= {"first-403", "first-502", "first-other-cluster"}
+IN_GATE = "leader-killed"
 
 
 def make_programs(site, get_driver):
@@ -97,7 +95,7 @@ def describe(program, pauses):
 @pytest.mark.timing
 @pytest.mark.parametrize(
     "case",
-    [pytest.param(case, marks=[] if case in IN_CI else pytest.mark.long) for case in faults.FAULTS],
+    [pytest.param(case, marks=[pytest.mark.gate] * (case == IN_GATE)) for case in faults.FAULTS],
 )
 def test_programs_pause_and_lose_nothing(case, make_cluster, servers, get_driver, record_property):
     fault, node = faults.FAULTS[case]

@@ -184,6 +184,7 @@ def for_each(strategy, count, function):
     run()
 
 
+@pytest.mark.gate
 def test_the_document_is_valid(described):
     openapi_spec_validator.validate(described.document)
 
@@ -227,6 +228,7 @@ def test_answers_to_joins_of_a_member(described, root):
     assert described.send(get, root.token).status_code == 200
 
 
+@pytest.mark.gate
 def test_the_examples_are_valid_requests(described, root, token):
     for (method, path), operation in described.operations.items():
         media = operation.get("requestBody", {}).get("content", {}).get("application/json", {})
@@ -243,6 +245,7 @@ def defaults_of(schema):
     return {name: field["default"] for name, field in fields if "default" in field}
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("sends_defaults", [False, True])
 def test_every_call_of_a_transaction_has_a_result(described, shared, sends_defaults):
     """Generated transactions seldom succeed, because one refused call stops them. Some generated
@@ -261,6 +264,7 @@ def test_every_call_of_a_transaction_has_a_result(described, shared, sends_defau
             assert described.send(case, fresh.owner.token).status_code == 200, path
 
 
+@pytest.mark.gate
 def test_answers_without_a_token_or_a_right(described, tenant):
     tokens = {401: "unknown", 403: tenant.key(rights=["publish"]).token}
     for status, token in tokens.items():

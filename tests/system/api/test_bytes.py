@@ -132,6 +132,7 @@ def test_large_results_over_http2(make_cluster, tmp_path):
         check(result, "data", NOISE)
 
 
+@pytest.mark.extra
 def test_values_of_many_steps_reach_every_node(make_cluster):
     cluster = make_cluster(3, limits={"maxValue": "11MiB", "requestTimeout": "20s"}).start()
     for value in (NOISE * 10, "€".encode() * MIB, b"a" * 2 * MIB + b"\x80"):

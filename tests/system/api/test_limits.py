@@ -55,6 +55,7 @@ def test_the_rate_is_the_nodes_not_a_gateways(make_cluster):
     assert 10 <= accepted <= 11 + time.monotonic() - begun
 
 
+@pytest.mark.extra
 @pytest.mark.watchdog
 def test_many_small_appends_to_a_large_value_stop_nobody(make_cluster):
     """Each of them makes storage write 50 MiB. Storage was killed because it answered nobody."""

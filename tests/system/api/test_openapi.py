@@ -415,6 +415,7 @@ def names_in(value, release):
     return names | names_in(list(value.values()), release)
 
 
+@pytest.mark.slow
 def test_x_since_agrees_with_each_release(operations, document):
     releases = dict(re.findall(r"(?m)^([\d.]+) +\d+ +(\w+)$", (SOURCE / "RELEASES").read_text()))
     named = set(re.findall(r'"x-since": "(.*?)"', json.dumps(document)))

@@ -166,6 +166,7 @@ def test_curl_uploads_over_tls(secure, tmp_path, version):
     assert [node.client(token).blob("GET", key).body for key in "abc"] == [LARGE] * 3
 
 
+@pytest.mark.extra
 @pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.parametrize(("version", "mib"), [("1.1", 4), ("2", 4), ("2", 2)])

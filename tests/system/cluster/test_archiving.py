@@ -38,6 +38,7 @@ def expect_old_nodes_to_yield(cluster):
             expect(root.set("second", "cluster"), 503)
 
 
+@pytest.mark.gate
 def test_all_machines_are_lost_and_two_return(three, tmp_path):
     archive, (first, *others) = Archive(three, tmp_path), three.nodes
     with archive.following():

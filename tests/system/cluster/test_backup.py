@@ -3,6 +3,8 @@
 import os
 import re
 
+import pytest
+
 from harness.client import expect
 from harness.manual import Manual
 from harness.subscriber import Subscriber
@@ -55,6 +57,7 @@ def check(client):
     assert expect(client.lock_get("lock"), 200).json["holders"][0]["owner"] == "ada"
 
 
+@pytest.mark.gate
 def test_all_nodes_are_lost_and_restored_from_a_backup(three, insic, tmp_path):
     backup = tmp_path / "backup"
     token, other = three.create_key("tenant"), three.create_key("writers")

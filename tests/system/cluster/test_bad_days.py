@@ -373,6 +373,7 @@ ROWS = [
 ]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(("fault", "victims", "outcome"), ROWS)
 def test_a_bad_day(three: Cluster, tmp_path: Path, fault, victims: int, outcome) -> None:
     day = Day(three, three.nodes[:victims], three.nodes[victims:], tmp_path)

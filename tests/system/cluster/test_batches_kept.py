@@ -22,6 +22,7 @@ def kill_leader(three):
     return new
 
 
+@pytest.mark.gate
 def test_a_limit_and_a_cancel_continue_under_the_next_leader(three):
     token = three.create_key("import")
     with closing(three.wait_leader().client(token)) as client:

@@ -2,6 +2,8 @@
 
 import os
 
+import pytest
+
 from harness.blobs import PIECE, Upload, stored, wait_stored
 from harness.client import expect
 from harness.wait import until
@@ -9,6 +11,7 @@ from harness.wait import until
 CONTENT = os.urandom(80 * PIECE)
 
 
+@pytest.mark.gate
 def test_an_upload_outlives_the_leader_unless_it_came_through_that_node(make_three):
     """The one that survives has paused for longer than the other one's time to live."""
     cluster = make_three(limits={"requestTimeout": "3s"})

@@ -26,6 +26,7 @@ def is_hidden(answer):
     return answer.status == 404 and b"nginx" in answer.body
 
 
+@pytest.mark.gate
 def test_only_streams_pass_and_only_with_a_short_lived_token(three, front, tmp_path):
     with Tenant(three.nodes[0]) as tenant, ExitStack() as stack:
         visitor = tenant.token(node=front)

@@ -163,6 +163,7 @@ def test_dates_are_those_of_most_machines_and_the_same_everywhere(clocks):
     assert told == [wrong.id]
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("off", ["nodes", "machines"])
 def test_cluster_time_goes_on_whoever_leads_whatever_the_clocks_say(clocks, off):
@@ -183,6 +184,7 @@ def test_cluster_time_goes_on_whoever_leads_whatever_the_clocks_say(clocks, off)
             assert entry.check(node)
 
 
+@pytest.mark.gate
 def test_after_a_full_stop_one_clock_alone_does_not_make_time_jump(clocks):
     cluster, made = clocks(0, 0, -3 * HOUR)
     entry = Entry(cluster, 600)

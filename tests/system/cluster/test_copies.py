@@ -97,6 +97,7 @@ def check_untouched(three: Cluster) -> None:
         assert node.log.lacks("member_replaced") and node.log.lacks("member_moved")
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("number", [2, 0], ids=["follower", "leader"])
 def test_a_clone_waits_and_stays_out_while_its_original_restarts(three: Cluster, number: int):
@@ -147,6 +148,7 @@ def test_an_outdated_clone_does_not_have_an_absent_member_replaced(three: Cluste
         assert leader.log.lacks("member_replaced")
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("member_runs", [True, False], ids=["member runs", "member down"])
 def test_a_retired_machine_stays_out(three: Cluster, member_runs: bool) -> None:
@@ -331,6 +333,7 @@ def test_an_image_of_a_running_member_becomes_outdated(three: Cluster, tmp_path:
     assert has(node)
 
 
+@pytest.mark.gate
 @pytest.mark.repair
 def test_a_reverted_leader_elects_the_node_with_the_newest_log(three: Cluster, tmp_path: Path):
     """Its image is newer than its min_log_end. The witness is the last to stand for election."""

@@ -38,6 +38,7 @@ def expect_changed(streams):
         assert stream.is_open()
 
 
+@pytest.mark.gate
 def test_a_leader_that_is_cut_off_ends_its_streams_and_the_election_ends_no_others(networked):
     token, leader = networked.create_key("tenant"), networked.wait_leader()
     other = networked.followers(leader)[0]

@@ -153,6 +153,7 @@ def play_round(cluster, data, chance, folder):
     shutil.rmtree(Path(victim.data, "damaged"), ignore_errors=True)  # so it may rejoin again today
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(

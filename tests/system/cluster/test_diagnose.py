@@ -332,6 +332,7 @@ def test_a_volume_that_became_read_only_is_named(make_cluster, disk_of):
         assert run.returncode == status and b"Situation: " + situation in run.stdout
 
 
+@pytest.mark.gate
 def test_a_running_node_is_diagnosed_but_not_changed(node):
     assert diagnose(node)[:2] == (0, "in order")
     run = run_insid(node, "--resolve", "start-empty")
@@ -409,6 +410,7 @@ def test_a_loss_is_not_accepted_while_the_others_have_a_leader(three):
     assert Path(node.data, "log/lost").exists()
 
 
+@pytest.mark.gate
 def test_only_two_damages_of_its_own_files_halt_a_node(make_cluster):
     node = make_cluster(3).nodes[0].start(wait=False)
     until(Path(node.data, "log/floor").exists, "it has a log")

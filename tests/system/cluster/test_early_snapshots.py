@@ -2,6 +2,8 @@
 
 from contextlib import closing
 
+import pytest
+
 from harness import rescue
 from harness.archives import Archive
 from harness.client import expect
@@ -76,6 +78,7 @@ def test_records_count_across_restarts_and_on_followers(make_three):
         assert wait_for_snapshot_after(node, first) > before_due
 
 
+@pytest.mark.gate
 def test_the_count_begins_again_with_each_snapshot(make_cluster):
     """Otherwise each snapshotLogSize of log would cost a copy of all data."""
     cluster = make_cluster(**SETTINGS).start()

@@ -53,6 +53,7 @@ def test_two_of_five_killed_are_latency_to_the_clients_of_others(five):
     work.check()
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 def test_a_leader_in_the_minority_is_replaced_and_shows_nothing_stale(five):
     with Workload(five, count=1) as work:

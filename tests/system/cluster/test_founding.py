@@ -160,6 +160,7 @@ def waits_for(node):
     )
 
 
+@pytest.mark.gate
 def test_found_on_every_machine_makes_one_cluster(make_cluster):
     cluster = make_cluster(3)
     for node in reversed(cluster.nodes):
@@ -214,6 +215,7 @@ def test_a_second_database_stops_serving_when_it_meets_the_first(three):
     check_one(three, ["node0", "node0"])
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("moment", ["cluster_unnamed", "cluster_named", "leader_unwritten"])
 @pytest.mark.parametrize("count", [1, 3])

@@ -38,6 +38,7 @@ def small(make_cluster, request):
     return cluster, disk
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("role", ["follower", "leader"])
 def test_a_full_disk_refuses_writes_at_most_and_takes_them_again(small, role):

@@ -13,6 +13,7 @@ from harness.restoring import back_up, restore
 from harness.snapshots import SMALL, outrun
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("steady", [False, pytest.param(True, marks=pytest.mark.long)])
 def test_groups_come_and_go_while_workers_and_nodes_are_killed(three, steady):
     with GroupLoad(three, steady) as load:

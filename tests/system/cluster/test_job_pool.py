@@ -166,6 +166,7 @@ def is_empty(client):
     return answer.status == 200 and sum(answer.json[name] for name in ("length", "leased", "delayed")) == 0
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("jobs, rounds", [(JOBS, 2), (4000, 1)])
 def test_every_job_is_done_and_acknowledged_once(three, record_property, jobs, rounds):

@@ -45,6 +45,7 @@ def start_alone(cluster, node):
         node.wait_worker_ready(worker, position)
 
 
+@pytest.mark.gate
 def test_a_key_that_was_revoked_while_a_node_was_down_never_writes_there(make_three):
     cluster = make_three(limits={"requestTimeout": "30s"})
     node, root = cluster.nodes[2], cluster.nodes[0].root()

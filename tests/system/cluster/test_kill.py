@@ -37,6 +37,19 @@ def test_the_leaders_raft_killed_again_and_again_is_latency_to_all(three, record
 
 
 @pytest.mark.quick
+def test_the_others_continue_when_a_leader_is_killed(three):
+    with Workload(three) as work:
+        leader, begun = three.wait_leader(), time.monotonic()
+        survivors = three.followers(leader)
+        leader.kill()
+        work.wait_progress(survivors)
+        leader.start()
+        work.wait_progress()
+    work.check_no_errors(survivors, begun)
+    work.check()
+
+
+@pytest.mark.gate
 @pytest.mark.timing
 def test_a_leader_killed_with_all_it_has_is_latency_to_the_clients_of_others(
     three, record_property
@@ -89,6 +102,7 @@ def test_workers_killed_one_after_the_other_are_latency_only(three, role):
     work.check()
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=lambda one: one.name)
 def test_gateways_killed_are_dropped_connections_to_their_own_clients(three, number):
@@ -119,6 +133,7 @@ def test_a_worker_that_cannot_stay_up_makes_its_leader_hand_over(three):
     work.check()
 
 
+@pytest.mark.gate
 def test_all_nodes_killed_at_once_lose_nothing(three):
     with Workload(three) as work:
         for _ in range(2):
@@ -149,6 +164,7 @@ def test_the_leaders_raft_stopped_for_a_while_is_latency(three, seconds, rounds)
     work.check()
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("seconds, rounds", [(0.5, 3), (3.0, 3), (3.0, 1)])
 def test_a_leader_stopped_with_all_it_has_shows_nothing_stale_when_it_goes_on(
@@ -169,6 +185,7 @@ def test_a_leader_stopped_with_all_it_has_shows_nothing_stale_when_it_goes_on(
     work.check()
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("worker", ["storage", "gateway"])
 @pytest.mark.parametrize("role", ["leader", "follower"])

@@ -12,6 +12,7 @@ ELECTION = 1.0  # raft.electionTimeout, the default
 LONG_ELECTION = 2  # the same, where a busy machine must not cause an election
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("writes", [10, 3])
 def test_messages_that_are_late(proxied, writes):
@@ -66,6 +67,7 @@ def test_a_slow_link_costs_the_others_nothing(make_three):
     work.check()
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("seconds", [6, 2])
 def test_damaged_messages_are_dropped_and_told(proxied, seconds):
@@ -93,6 +95,7 @@ def faults(node, position):
     return node.log.find("peer_refused", position)
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("rounds", [12, 4])
 def test_links_that_break_off(proxied, rounds):

@@ -52,6 +52,7 @@ def bump(front, token, key):
     return expect(answer, 200).json["value"] if answer.status < 502 else None
 
 
+@pytest.mark.gate
 def test_clients_work_through_haproxy_and_outlast_the_leader(three, front):
     token = three.create_key("shop")
     client = front.client(token)

@@ -99,6 +99,7 @@ class Exclusion:
             assert fence < later and ended <= begun + CLOCK_ERROR, f"{fence} and {later} held it at the same time"
 
 
+@pytest.mark.gate
 def test_never_two_holders_whatever_is_killed(three, record_property):
     token = three.create_key("locks")
     with Exclusion(three, token) as test:

@@ -44,6 +44,7 @@ def test_a_node_learns_the_level_from_its_maps_and_the_members_from_the_leader(t
     lead(node)
 
 
+@pytest.mark.gate
 def test_without_maps_the_level_is_unknown_until_a_snapshot_is_loaded(three, tmp_path):
     three.allow("event=snapshot_missing")
     node, held = join_from_snapshot(three), tmp_path / "held"

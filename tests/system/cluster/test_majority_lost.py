@@ -4,6 +4,8 @@ import os
 import subprocess
 import time
 
+import pytest
+
 from harness import binaries
 from harness.client import Dropped, expect
 from harness.manual import Manual
@@ -23,6 +25,7 @@ def refusal(node):
         client.close()
 
 
+@pytest.mark.gate
 def test_one_of_three_continues_and_old_members_stay_out(make_three):
     three = make_three(raft={"snapshotLogSize": "16KiB"}, limits=SHORT)  # with snapshots
     token = three.create_key("tenant")

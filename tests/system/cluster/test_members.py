@@ -110,6 +110,7 @@ def test_a_wiped_follower_gets_everything_back(three):
     work.check()
 
 
+@pytest.mark.gate
 def test_a_wiped_default_leader_joins_and_founds_nothing(three):
     cluster_id = three.status(three.nodes[0])["cluster_id"]
     with Workload(three) as work:
@@ -205,6 +206,7 @@ def test_a_node_whose_elections_are_refused_learns_that_it_is_out(three, is_repl
     assert "removed" in answer.json["message"], answer
 
 
+@pytest.mark.gate
 def test_a_replaced_node_learns_that_beside_its_running_successor(three):
     leader = three.wait_leader()
     new = three.followers(leader)[0]
@@ -230,6 +232,7 @@ def test_a_replaced_node_learns_that_beside_its_running_successor(three):
         old.clean_up()
 
 
+@pytest.mark.gate
 def test_a_leader_that_is_removed_hands_over_first(make_three):
     three = make_three(raft={"electionTimeout": "1m"})  # a request that waits for one fails
     three.allow("event=node_removed")

@@ -87,6 +87,7 @@ def run_round(cluster, nemesis, end):
     root.close()
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.parametrize(

@@ -22,6 +22,7 @@ def others(cluster, node):
 # ---- cut off
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.timing
 @pytest.mark.parametrize("rounds", [2, 1])
@@ -115,6 +116,7 @@ def test_nodes_that_are_all_alone_take_no_writes_and_go_on_together(make_three):
     client.close()
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("cables", [3, 1])
 def test_a_cable_between_two_nodes_that_is_cut(networked, cables):
@@ -134,6 +136,7 @@ def test_a_cable_between_two_nodes_that_is_cut(networked, cables):
 # ---- one way
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("way", ["from the leader", "to the leader"])
 def test_cuts_of_one_way_between_the_leader_and_all_others(networked, way):

@@ -48,6 +48,7 @@ def test_every_node_opens_the_true_states(make_cluster, tmp_path, steps, points)
     assert all(node.log.lacks("history_dropped") for node in cluster.nodes)
 
 
+@pytest.mark.gate
 def test_writes_of_a_deposed_leader_are_never_opened(make_three):
     """Its log has them at indexes that the others have filled, and then later entries."""
     cluster = make_three(**rescue.HISTORY, **snapshots.SMALL)

@@ -3,12 +3,15 @@
 import signal
 from contextlib import closing
 
+import pytest
+
 from harness.client import expect
 from harness.wait import until
 
 READ = {"call": "/get?key=a"}
 
 
+@pytest.mark.gate
 def test_reads_at_a_follower_see_every_acknowledged_write(three):
     token = three.create_key("shop")
     leader = three.wait_leader()

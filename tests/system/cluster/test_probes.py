@@ -158,6 +158,7 @@ def test_one_sign_of_life_does_not_stop_a_restore(cluster, node, lost):
     assert proxy.probes >= 2
 
 
+@pytest.mark.gate
 def test_empty_nodes_at_the_old_addresses_of_others_do_not_stop_a_restore(cluster, node, lost):
     """One such address leads to a new node, and another to the restoring node itself."""
     cluster.nodes[1].start(wait=False).log.wait_for("peers_listening")

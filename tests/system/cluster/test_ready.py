@@ -38,6 +38,7 @@ def test_another_node_is_not_taken_for_the_one_that_was_asked(insic, shared):
     assert run.status == 1 and "instead of node1; set nodes.node1.httpAddress" in run.error
 
 
+@pytest.mark.gate
 def test_voters_that_are_not_in_the_file(insic, make_cluster):
     cluster = make_cluster(3).start()
     cluster.wait_voters()

@@ -39,6 +39,7 @@ def test_members_leave_and_return(three, reconcile, insic):
     three.wait_voters(timeout=0)
 
 
+@pytest.mark.gate
 def test_no_member_is_removed_while_one_that_stays_is_down(three, reconcile):
     three.nodes[1].stop()
     three.wait_leader([three.nodes[0], three.nodes[2]])

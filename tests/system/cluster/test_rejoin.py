@@ -154,6 +154,7 @@ def test_a_node_rejoins_again_after_a_day(three: Cluster) -> None:
         os.utime(Path(node.data, "damaged"), (0, 0))
 
 
+@pytest.mark.gate
 def test_a_lost_end_keeps_a_node_from_voting_even_without_its_maps(three: Cluster) -> None:
     whole, damaged, behind = three.nodes
     lead(whole)
@@ -192,6 +193,7 @@ def test_the_leader_proves_a_loss_after_a_crash(three: Cluster) -> None:
     check_rejoined(three, node)
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("point", ["log_moved", "unnamed", "named", "accepted", "snapshots_moved"])
 def test_a_crash_does_not_end_the_rejoin(three: Cluster, tmp_path: Path, point: str) -> None:

@@ -117,6 +117,7 @@ def test_the_leader_is_killed_again_and_again(three):
         repeaters.check(node)
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("rounds", [6, 3])
 def test_the_workers_that_remember_are_killed(three, rounds):

@@ -38,6 +38,7 @@ def read(node):
         return expect(root.get("key"), 200).data
 
 
+@pytest.mark.gate
 def test_a_cluster_with_a_leader_is_not_replaced(three):
     """The lost node led, so the others are still electing when they are asked."""
     lost = three.wait_leader()
@@ -380,6 +381,7 @@ class Life:
             self.positions = subscriber.indexes
 
 
+@pytest.mark.gate
 def test_nothing_repeats_however_often_a_backup_is_restored(cluster):
     node, token = cluster.nodes[0], cluster.create_key("jobs")
     cluster.allow("event=rebuild_ordered")

@@ -44,6 +44,7 @@ def stop_by_ctl(cluster, node):
     assert node.wait_exit() == 0
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.timing
 @pytest.mark.parametrize(
@@ -77,6 +78,7 @@ def test_a_rolling_restart_of_all_nodes_fails_no_request(
     work.check()
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("count", [3, 1])
 def test_a_rolling_restart_of_all_workers_is_latency(three, count):

@@ -83,6 +83,7 @@ def test_a_lost_node_is_replaced_under_its_name(three):
     work.check(three.nodes)
 
 
+@pytest.mark.gate
 def test_a_lost_node_is_replaced_under_a_new_name(three):
     lost = three.nodes[0]
     rest = three.nodes[1:]
@@ -199,6 +200,7 @@ def test_all_nodes_are_upgraded_and_no_request_fails(three):
     work.check()
 
 
+@pytest.mark.gate
 def test_one_node_becomes_three_and_one_again_and_no_request_fails(make_cluster):
     cluster = make_cluster(1, limits=PATIENT).start()
     first = cluster.nodes[0]

@@ -45,6 +45,7 @@ def links(rules: str) -> dict[str, str]:
     return {rule["alert"]: rule["annotations"]["runbook_url"] for rule in group["rules"]}
 
 
+@pytest.mark.gate
 def test_each_alert_links_to_a_section_with_its_name_and_steps() -> None:
     text = Path(binaries.SOURCE, RUNBOOK).read_text()
     pattern = r'(?ms)^(?:<a id="([\w-]+)"></a>\n\n)?### ([^\n]+)(.*?)(?=^#|^<a id|\Z)'

@@ -21,6 +21,7 @@ def fail_once(client):
     return job, without_times(runs(client, "q"))
 
 
+@pytest.mark.gate
 def test_runs_continue_under_the_next_leader_and_after_a_restart(three):
     token, old = three.create_key("shop"), three.wait_leader()
     with closing(old.client(token)) as client:

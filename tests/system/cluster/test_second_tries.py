@@ -296,6 +296,7 @@ def test_an_undo(make_cluster, interrupter, kind, count):
 # ---- archive
 
 
+@pytest.mark.gate
 @rounds(2, 40)
 def test_an_archiver(cluster, node, interrupter, tmp_path, count):
     """With --keep 1s, a run also takes a backup and deletes old files."""

@@ -3,10 +3,13 @@
 import re
 from contextlib import closing
 
+import pytest
+
 from harness.client import expect
 from harness.manual import Manual
 
 
+@pytest.mark.gate
 def test_rotation_ends_leaked_tokens_and_keeps_data_and_other_keys(three, monkeypatch):
     manual = Manual(three, "Rotating a leaked secret", document="operations/security.md")
     first, leaked = three.nodes[0], three.settings.root_token()

@@ -355,6 +355,7 @@ def act(client, history, name, node, chance):
     return name
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 def test_what_clients_of_counters_and_queues_see_is_linearizable(three, clients):
     token, history, done = three.create_key("history"), History(), threading.Event()

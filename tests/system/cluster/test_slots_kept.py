@@ -2,6 +2,8 @@
 
 from contextlib import closing
 
+import pytest
+
 from harness.client import expect
 from harness.idempotency import BUMP, calls, expect_replay, first_time, send
 from harness.nemesis import wipe
@@ -30,6 +32,7 @@ def check(node, token, number, firsts):
         assert (client.get("n").data, client.cache_get("n").data) == ("2", "2")
 
 
+@pytest.mark.gate
 def test_slots_outlive_a_snapshot_a_restart_and_a_restore(make_three):
     three = make_three(**SMALL)
     token = three.create_key("slots")

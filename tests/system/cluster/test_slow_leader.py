@@ -31,6 +31,7 @@ def slow_down(node: Node, sync_ms: int) -> None:
     node.start(environment=environment)
 
 
+@pytest.mark.gate
 def test_a_leader_whose_storage_rarely_runs_hands_over(three: Cluster) -> None:
     leader = three.wait_leader()
 

@@ -126,6 +126,7 @@ def test_nodes_evict_alike_after_a_restart_and_from_a_snapshot(make_three):
     assert keys(restarted) == keys(behind) == [site, shop]
 
 
+@pytest.mark.gate
 @pytest.mark.sanitized
 def test_a_follower_too_far_behind_goes_on_from_a_snapshot(three):
     token = three.create_key("tenant")
@@ -603,6 +604,7 @@ def value_if_served(client, key):
         return None
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("role", ["follower", "leader"])
 @pytest.mark.parametrize("cut", [False, True], ids=["with-all-its-log", "with-its-log-cut"])

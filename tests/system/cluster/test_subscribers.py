@@ -228,6 +228,7 @@ def test_only_its_gateway_ends_a_connection_and_it_goes_on_behind_it(three, numb
 # ---- nodes
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("role", ["follower", "leader"])
 def test_a_subscriber_goes_on_at_another_node_when_its_own_is_killed(three, role):

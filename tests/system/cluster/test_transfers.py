@@ -82,6 +82,7 @@ def outrun(bank, nodes):
     write_until(bank, nodes, is_cut, 20_000)
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("reads, rounds", [("lease", 10), ("readindex", 10), ("readindex", 3)])
 def test_readers_on_all_nodes_see_whole_transfers(make_three, reads, rounds):
@@ -96,6 +97,7 @@ def test_readers_on_all_nodes_see_whole_transfers(make_three, reads, rounds):
 # ---- workers that die or stand still
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("point", FAILPOINTS)
 def test_each_worker_is_killed_within_a_transaction(make_cluster, point):

@@ -118,6 +118,7 @@ def test_a_start_rewrites_a_segment_that_only_the_cache_has(cluster: Cluster, si
     assert path.stat().st_ino != inode
 
 
+@pytest.mark.gate
 def test_a_saved_map_survives_an_error_that_passes(single: Node) -> None:
     fill(single)
     assert single.stop() == 0

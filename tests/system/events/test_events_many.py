@@ -70,6 +70,7 @@ def whole_frame(data):
     return len(data) > 4 and data[1] == 126 and len(data) >= 4 + int.from_bytes(data[2:4], "big")
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_ten_thousand_idle_subscribers_get_their_event(make_cluster, patience, record_property):
     may_open(COUNT + SPARE)

@@ -59,6 +59,7 @@ def test_less_is_retained_than_configured_and_publishing_goes_on(tight):
     check_retained(node, token, indexes)
 
 
+@pytest.mark.extra
 def test_a_cache_that_takes_the_room_leaves_events_less_of_it(tight):
     """And the other way round: neither stands still for the other."""
     node, token = tight.nodes[0], tight.create_key("tenant")

@@ -247,6 +247,7 @@ def crowded(make_cluster, disk_of):
     return cluster, node, disk
 
 
+@pytest.mark.extra
 @pytest.mark.root
 def test_a_program_that_fills_the_disk_at_once_costs_only_the_history(crowded):
     cluster, node, disk = crowded

@@ -131,6 +131,7 @@ def test_with_lmdb_1_nothing_starts_and_no_data_changes(node, monkeypatch):
     assert not os.path.exists(node.data)
 
 
+@pytest.mark.gate
 def test_no_program_needs_more_than_glibc_2_34():
     programs = [binaries.INSID, binaries.INSIC, *glob.glob(f"{binaries.BUILD}/libexec/*")]
     symbols = subprocess.check_output(["nm", "-D", *programs], text=True)

@@ -74,6 +74,7 @@ def damage(cluster):
         file.write("nonsense: 1\n")
 
 
+@pytest.mark.gate
 def test_the_statuses_say_what_happened(script):
     assert script.call("status") == 3
     assert script.call("stop") == 0

@@ -96,6 +96,7 @@ def test_the_installed_alerts_link_to_the_installed_runbook(machine):
     assert machine.read(runbook).startswith("# Runbook")
 
 
+@pytest.mark.gate
 def test_the_daily_commands_work(machine):
     *looks, log = page("runbook", "Runbook")[0]
     no_warning = '[ "${PIPESTATUS[*]}" = "0 1 0" ]'  # grep found nothing, and nothing failed

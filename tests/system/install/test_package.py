@@ -202,6 +202,7 @@ SOURCE = Path(binaries.SOURCE)
 SECONDS = count(1_800_000_000)
 
 
+@pytest.mark.gate
 def test_the_libraries_have_the_version_of_the_server():
     version = re.search(r'INSI_VERSION "(.*)"', (SOURCE / "base/version.h").read_text())[1]
     assert (

@@ -4,11 +4,20 @@
 import os
 
 import pytest
-from upgrading import EARLIER, Upgrade
+from upgrading import EARLIER, LEVEL, Upgrade
 
 from harness.settings import PATIENT
 
 collect_ignore_glob = [] if EARLIER else ["test_*.py"]
+
+
+@pytest.hookimpl(tryfirst=True)  # before ../conftest.py reads the marks
+def pytest_collection_modifyitems(items):
+    """The gate builds only the last release, and runs each case that has its level."""
+    for item in items:
+        level = item.callspec.params.get("level") if hasattr(item, "callspec") else None
+        if item.path.parent.name == "upgrade" and level == LEVEL - 1:
+            item.add_marker("gate")
 
 
 @pytest.fixture

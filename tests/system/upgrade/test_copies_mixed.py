@@ -14,6 +14,7 @@ from harness.wait import until
 LAST_WITHOUT_RUNS = 7  # the log of this level does not record which process is a member
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("number", [0, 2], ids=["new among old", "old among new"])
 def test_a_node_moves_and_then_gets_a_new_disk(make_old: Callable[..., Upgrade], number: int):
     upgrade = make_old(new=2 if number else 1, level=LEVEL - 1)

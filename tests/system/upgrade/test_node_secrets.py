@@ -3,12 +3,14 @@
 from contextlib import closing
 from pathlib import Path
 
+import pytest
 import yaml
 from upgrading import LEVEL
 
 from harness.client import expect
 
 
+@pytest.mark.gate
 def test_an_upgraded_node_needs_no_node_secret(make_old, tmp_path):
     upgrade = make_old(level=LEVEL - 1)
     new, old = upgrade.nodes[:2]

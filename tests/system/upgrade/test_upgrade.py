@@ -37,9 +37,13 @@ def outgrow_log(node, token):
 
 @pytest.mark.slow
 @pytest.mark.varied
-@pytest.mark.parametrize("first", [False, True], ids=["leader-last", "leader-first"])
-def test_node_by_node_under_writers(make_old, first):
-    upgrade = make_old(**SMALL)
+@pytest.mark.parametrize(
+    "level, first",
+    [(0, False), (0, True), (len(EARLIER) - 1, True)],
+    ids=["leader-last", "leader-first", "last-release"],
+)
+def test_node_by_node_under_writers(make_old, level, first):
+    upgrade = make_old(level=level, **SMALL)
     cluster = upgrade.cluster
     contents, token = Contents(cluster), cluster.create_key("events")
     nodes = order(upgrade, first)
@@ -50,7 +54,8 @@ def test_node_by_node_under_writers(make_old, first):
                 pop = WaitingPop(cluster, nodes[turn - 1], token, f"waiting/{turn}")
                 upgrade.check_level_is_old()
                 upgrade.install(node)
-                upgrade.wait_shown(node)
+                if level == 0:  # it reports neither its release nor its size
+                    upgrade.wait_shown(node)
                 pop.feed(node, "to the other release, or from it")
                 contents.check(node)
                 work.wait_progress()

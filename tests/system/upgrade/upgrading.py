@@ -5,26 +5,17 @@ import subprocess
 import threading
 from contextlib import closing
 
-import pytest
-
-from harness import binaries
+from harness import binaries, timing
 from harness.client import expect
 from harness.subscriber import Subscriber
 from harness.wait import until
-
-
-class Releases(list):
-    """The insid of each level. A test that asks for a release that is left out is skipped."""
-
-    def __getitem__(self, level):
-        return super().__getitem__(level) or pytest.skip("SHORT leaves its release out")
 
 
 EARLIER = [
     None if one == "-" else os.path.join(one, "bin", "insid")
     for one in os.environ.get("INSI_RELEASES", "").split()
 ]
-RELEASES = Releases([*EARLIER, binaries.INSID])
+RELEASES = [*EARLIER, binaries.INSID]  # by level; None for those that SHORT leaves out
 LEVEL = len(EARLIER)  # of the release under test
 OLD = RELEASES[0]
 
@@ -175,7 +166,8 @@ class Contents:
             expect(client.atomic_add("atomic", 5), 200)
         for one in range(50):
             expect(client.cache_set(f"cached/{one}", f"c{one}", 3600), 200)
-        expect(client.cache_set("expired", "x", 0.05), 200)
+        with timing.expiring():
+            expect(client.cache_set("expired", "x", 0.05), 200)
         expect(client.queue_new("queue"), 200)
         for one in range(60):
             expect(client.push("queue", f"item {one}"), 200)
