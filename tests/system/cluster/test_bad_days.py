@@ -330,7 +330,7 @@ def clones(day: Day) -> None:
 
 
 def row(fault: Callable[[Day], None], victims: int, outcome: Callable[[Day], None], ci=False):
-    """A row runs in `make test-long`, or with `ci` in every run."""
+    """A row runs in `make test-long`, or with `ci` in the gate."""
     marks = [] if ci else [pytest.mark.long]
     return pytest.param(fault, victims, outcome, id=f"{fault.__name__}-{victims}", marks=marks)
 
