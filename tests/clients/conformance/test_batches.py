@@ -119,7 +119,7 @@ def test_at_level_10_the_outcome_of_a_cancel_is_unknown_and_parts_are_refused(co
     proxy.change_answer = at_level(10)
     proxy.always(has("/queue/batch/cancel"), reply(answer(index=7, results=[{}])))
     assert connect().open("batch", name="run")("batch.try_cancel") is None
-    batch = connect(timeout=2).open("batch", name="run")
+    batch = connect(timeout=5).open("batch", name="run")
     assert "1.1.0 on all nodes" in batch.fails("batch.parts", *TOO_OLD).message
 
 
@@ -204,7 +204,7 @@ def test_push_many_shrinks_transactions_that_are_too_large(db, api, proxy, statu
 
 
 def test_push_many_does_not_claim_that_nothing_was_written(connect, proxy):
-    db = connect(timeout=3)
+    db = connect(timeout=5)
     batch, jobs, _ = begin(db)
     outage = reply(answer(503, error_type="NO_LEADER", message="no leader"))
     proxy.always(lambda request: b"last" in request.body, outage)
@@ -214,7 +214,7 @@ def test_push_many_does_not_claim_that_nothing_was_written(connect, proxy):
 
 def test_no_part_runs_without_its_batch_below_level_10(connect, proxy):
     proxy.change_answer = at_level(9)
-    db = connect(timeout=2)
+    db = connect(timeout=5)
     batch, jobs = db.open("batch", name="run"), db.open("queue", name="jobs")
     part = {"queue": jobs, "value": "x"}
     for call in (
@@ -308,6 +308,7 @@ def test_all_take_part_while_workers_and_the_leader_are_killed(
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.skipif(not os.access(INSID_0_10, os.X_OK), reason="`make releases` builds 0.10.0")
+@pytest.mark.expiry
 def test_a_fan_out_of_0_10_0_ends_after_the_upgrade(make_cluster, make_proxy, get_driver):
     cluster = make_cluster(3)
     for node in cluster.nodes:

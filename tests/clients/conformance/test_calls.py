@@ -197,6 +197,7 @@ def test_update_begins_again_when_the_key_was_written_meanwhile(db, api):
     assert reading.values(api) == {"k": "2"}
 
 
+@pytest.mark.expiry
 def test_cache(db, api):
     assert db("cache.get", key="a") is None
     assert db("cache.touch", key="a", ttl=60) is False

@@ -50,7 +50,7 @@ def test_a_wrong_path_does_not_read_as_a_missing_key(connect, proxy, tmp_path, a
     error = "NoSuchCall" if answering == "a node" else "BadResponse"
     for op in ("get", "cache.get", "counter.get", "blobs.stat"):
         db.fails(op, error, key="k")
-    db.fails("cache.touch", error, key="k", ttl=1)
+    db.fails("cache.touch", error, key="k", ttl=60)
     db.fails("blobs.get", error, key="k", file=str(tmp_path / "copy"))
     db.open("queue", name="jobs").fails("queue.pop", error)
 
@@ -68,6 +68,7 @@ def test_errors_are_of_the_same_kinds(db, proxy):
 
 
 @pytest.mark.also_insic
+@pytest.mark.expiry
 def test_a_redirect_is_not_followed(connect, proxy, servers):
     elsewhere = servers.enter_context(FakeServer())
     proxy.always(is_any, reply(Answer(307, b"{}", {"location": f"{elsewhere.url}{BASE}/set"})))
@@ -77,6 +78,7 @@ def test_a_redirect_is_not_followed(connect, proxy, servers):
     assert not elsewhere.asked
 
 
+@pytest.mark.expiry
 def test_tls_with_a_private_ca_and_a_backup(make_cluster, get_driver, tmp_path):
     tls = Authority(tmp_path / "ours").sign()
     other_ca = Authority(tmp_path / "other", "another CA").path("ca.crt")
@@ -174,6 +176,7 @@ def test_nodes_of_0_3_0_hold_the_same_promises(db, api, proxy):
     assert jobs.start("queue.work", concurrency=1).next().value == "b"
 
 
+@pytest.mark.expiry
 def test_what_a_node_of_0_3_0_would_ignore_is_not_sent(connect, api, proxy, tmp_path):
     expect(api.queue_new("jobs"), 200)
     (source := tmp_path / "source").write_bytes(b"x")
@@ -199,6 +202,7 @@ def test_what_a_node_of_0_3_0_would_ignore_is_not_sent(connect, api, proxy, tmp_
     assert api.queue_length("jobs").json["paused"]
 
 
+@pytest.mark.expiry
 def test_a_node_of_0_3_0_never_drops_a_condition(connect, api, proxy):
     expect(api.set("k", "1"), 200)
     expect(api.cache_set("k", "1"), 200)
@@ -259,6 +263,7 @@ def test_a_call_goes_to_the_node_that_has_it(connect, api, proxy):
     assert connect()("delete_prefix", prefix="k") == 1
 
 
+@pytest.mark.expiry
 def test_a_range_comes_from_a_node_that_knows_ranges(connect, db, api, proxy):
     def to_mixed_cluster(request):
         if request.node not in old:

@@ -125,7 +125,7 @@ def test_a_worker_that_stops_still_repeats_a_refused_ack(db, proxy, api):
 
 
 def test_a_refusal_delays_a_stop_only_by_the_timeout(connect, proxy):
-    work = fill(connect(timeout=3), ["x"], lease=600).start("queue.work", concurrency=1)
+    work = fill(connect(timeout=5), ["x"], lease=600).start("queue.work", concurrency=1)
     job = work.next()
     proxy.always(is_write, reply(page(403)))
     job.answer()

@@ -11,7 +11,7 @@ from harness.wait import until
 from . import reading
 from .driver import FORKING, PATIENCE
 from .proxy import has
-from .test_jobs import EFFECT, wait_empty
+from .test_jobs import EFFECT, LEASE, wait_empty
 
 pytestmark = pytest.mark.parametrize("name", FORKING)
 
@@ -36,11 +36,11 @@ def fork(db, api):
 
 
 def test_locks_registrations_and_workers_end_with_the_parent(db, driver, api, proxy, fork):
-    jobs = db.open("queue", name="jobs", lease=2)
+    jobs = db.open("queue", name="jobs", lease=LEASE)
     jobs("queue.push", value="x")
     jobs.start("queue.work", concurrency=2).next()
-    db("lock", key="leader", ttl=2)
-    db("register", key="up", value="x", ttl=2)
+    db("lock", key="leader", ttl=LEASE)
+    db("register", key="up", value="x", ttl=LEASE)
     fork()
     driver.process.kill()
     driver.process.wait()

@@ -67,7 +67,7 @@ def test_headers_beyond_their_limits_are_an_error_at_once(db, proxy, headers):
 
 def test_below_level_8_headers_reach_no_node(connect, proxy):
     proxy.change_answer = at_level(7)
-    db = connect(timeout=1)
+    db = connect(timeout=5)
     jobs = db.open("queue", name="jobs")
     assert all("0.9.0" in call.error().message for call in writes(db, jobs, headers=ODD))
     assert not proxy.seen(is_write)

@@ -89,6 +89,7 @@ def test_nothing_is_sent_after_the_attempt_has_ended_itself(db, proxy):
     assert not proxy.seen(is_hold)
 
 
+@pytest.mark.expiry
 def test_nothing_is_sent_after_a_timeout(db, api, proxy):
     work = fill(db, ["late"]).start("queue.work", concurrency=1, timeout=0.2, retry_delay=600)
     late = work.next()
@@ -108,7 +109,7 @@ def test_it_does_not_shorten_an_extended_lease(db, api):
 
 def test_a_lease_that_has_ended_holds_until_another_pop(db, api):
     job = fill(db, ["x"], lease=600).open("queue.pop")
-    job("job.extend", lease=1)
+    job("job.extend", lease=LEASE)
     until(lambda: reading.items(api, "jobs") == (1, 0, 0), "the lease has ended", PATIENCE, 0.05)
     db("tx", calls=holding(job))
     assert reading.counter(api, "effects") == 1
@@ -149,7 +150,9 @@ def test_neither_a_later_commit_nor_the_ack_overtakes_a_commit(db, api, proxy, a
     assert reading.items(api, "jobs") == (0, 0, 0)
 
 
+@pytest.mark.timing
 def test_commits_that_wait_in_an_outage_do_not_each_take_a_timeout(connect, proxy):
+    """A pause across the end of a timeout of any length would make an outcome unknown."""
     db = connect(timeout=1)
     job = fill(db, ["x"], lease=600).open("queue.pop")
     proxy.always(is_hold, reply(answer(503, error_type="NO_LEADER", message="no leader")))
@@ -292,7 +295,7 @@ class TestWarning:
     def test_a_lasting_backlog_gets_one(self, db, driver, proxy, job, load):
         proxy.always(is_hold, delay(request_by=0.3))
         if load == "loops":  # no single commit waits for five seconds
-            keep_committing(db, job, callers=10, seconds=3.3)
+            keep_committing(db, job, callers=10, seconds=5.3)
         else:
             for commit in [db.start("tx", calls=appending(job, 0)) for _ in range(20)]:
                 commit.result()

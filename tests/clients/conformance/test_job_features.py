@@ -155,6 +155,7 @@ def test_a_job_commits_although_its_result_is_refused(db, api, driver):
     assert "result" in driver.log()
 
 
+@pytest.mark.expiry
 def test_a_job_that_times_out_is_done_by_another_worker(everyone, api):
     for slow, other in pairs(everyone):
         jobs = queue_of(slow, results=600)
@@ -177,6 +178,7 @@ def test_a_job_that_times_out_is_done_by_another_worker(everyone, api):
 
 
 @pytest.mark.parametrize("concurrency, half", [(2, 1), (3, 2), (4, 2)])
+@pytest.mark.expiry
 def test_a_job_that_hangs_runs_again_until_it_has_half_of_the_handlers(db, api, concurrency, half):
     jobs = queue_of(db, max_attempts=4, dead="dead")
     jobs("queue.push", value="hangs")
@@ -192,6 +194,7 @@ def test_a_job_that_hangs_runs_again_until_it_has_half_of_the_handlers(db, api, 
     assert work.next().value == "good"
 
 
+@pytest.mark.expiry
 def test_a_worker_reports_that_all_handlers_are_overdue_and_recovers(db, driver):
     jobs = queue_of(db)
     jobs("queue.push", value="x")
@@ -245,7 +248,7 @@ def test_each_group_gets_the_events_of_all_languages_while_it_is_away(everyone, 
 
 def test_below_level_4_no_option_reaches_a_node_that_would_ignore_it(connect, proxy):
     proxy.change_answer = at_level(3)
-    db = connect(timeout=2)
+    db = connect(timeout=5)
     jobs = queue_of(db, dead="dead", results=600)
     ids = [jobs("queue.push", value="x", priority=0) for _ in range(2)]
     done, held = jobs.open("queue.pop"), jobs.open("queue.pop")

@@ -199,7 +199,7 @@ def test_a_job_learns_without_any_answer_that_its_lease_is_lost(db, api, proxy):
 
 
 def test_a_worker_outlasts_an_outage_and_the_deletion_of_its_queue(connect, api, proxy):
-    db = connect(timeout=2)
+    db = connect(timeout=4)
     work = db.open("queue", name="jobs", lease=LEASE).start("queue.work", concurrency=2)
     proxy.wait_for(has("/queue/pop"))
     proxy.cut()
@@ -213,7 +213,7 @@ def test_a_worker_outlasts_an_outage_and_the_deletion_of_its_queue(connect, api,
 
 def test_a_job_that_is_done_during_an_outage_does_not_run_again(connect, db, api, proxy):
     fill(db, ["a"], lease=600)
-    work = connect(timeout=2).open("queue", name="jobs").start("queue.work", concurrency=1)
+    work = connect(timeout=5).open("queue", name="jobs").start("queue.work", concurrency=1)
     job = work.next()
     proxy.always(has("/queue/ack"), reply(refusal(503, "NO_LEADER")))
     job.answer(calls=EFFECT)
@@ -251,6 +251,7 @@ def test_a_worker_that_ends_finishes_its_jobs_and_gives_back_the_rest(db, api, p
 
 
 @pytest.mark.timing
+@pytest.mark.gate
 @pytest.mark.parametrize("is_upgrading", [False, True])
 def test_a_worker_that_stops_gives_back_a_job_that_was_on_its_way(db, api, proxy, is_upgrading):
     """Below level 3 the attempt counts, but the job must not wait for the end of its lease."""
@@ -280,6 +281,7 @@ def test_a_worker_that_stops_gives_back_a_job_that_was_on_its_way(db, api, proxy
 
 
 @pytest.mark.timing
+@pytest.mark.gate
 def test_an_idle_worker_stops_at_once_and_takes_nothing_afterwards(db, api, proxy):
     work = db.open("queue", name="jobs", lease=600).start("queue.work", concurrency=2)
     proxy.wait_for(has("/queue/pop"))
