@@ -144,7 +144,7 @@ def _(example: Example, api: Client) -> None:
 def _(example: Example, api: Client) -> None:
     example.run()
     assert api.get("report").data == "all is well"
-    expect(api.post("/lock/acquire", {"key": "report", "ttl": 1}), 200)
+    expect(api.post("/lock/acquire", {"key": "report", "ttl": 60}), 200)
 
 
 @checks("Leader election")

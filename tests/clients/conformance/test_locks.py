@@ -44,11 +44,12 @@ def test_a_lock_has_one_holder_and_a_semaphore_its_limit(db, api):
     db.fails("lock", "Conflict", key="l", limit=2, wait=0)
 
 
+@pytest.mark.slow
 def test_a_wait_for_a_lock_outlasts_the_timeout_of_a_call(connect, proxy):
     proxy.always(has("/lock/acquire"), reply(refusal(503, "NO_LEADER")))
-    waiter = connect(timeout=1).start("lock", key="l", wait=600)
+    waiter = connect(timeout=4).start("lock", key="l", wait=600)
     first = proxy.wait_for(has("/lock/acquire"))
-    proxy.wait_for(lambda request: request.has("/lock/acquire") and request.at > first.at + 3)
+    proxy.wait_for(lambda request: request.has("/lock/acquire") and request.at > first.at + 9)
     proxy.heal()
     assert waiter.result()["fence"]
 

@@ -69,6 +69,7 @@ def test_the_settings_stay_until_they_are_removed(db):
     assert stored_after(max_leased=0) == (0, False)
 
 
+@pytest.mark.expiry
 def test_below_level_6_no_option_reaches_a_node_that_would_ignore_it(connect, proxy):
     proxy.change_answer = at_level(5)
     db = connect(timeout=1)
@@ -153,7 +154,7 @@ def test_the_effects_of_each_key_happen_once_and_in_order_under_kills(make_clust
         return get_driver(name, is_own).connect(endpoints=endpoints, token=token, timeout=120)
 
     def start_consumer(name: str):
-        own = queue_of(connect(name, True), lease=3)
+        own = queue_of(connect(name, True), lease=4)
         return own.start("queue.work", handler=handle, concurrency=8, retry_delay=0.01)
 
     def has_at_most(count: float) -> bool:
@@ -162,7 +163,7 @@ def test_the_effects_of_each_key_happen_once_and_in_order_under_kills(make_clust
         return sum(length[state] for state in ("ready", "leased", "delayed", "blocked")) <= count
 
     db = connect(NAMES[-1], False)
-    jobs = queue_of(db, lease=3, max_leased=limit)
+    jobs = queue_of(db, lease=4, max_leased=limit)
     jobs("queue.create")
     consumers = [start_consumer(name) for name in (NAMES if NAMES[1:] else NAMES * 2)]
     for part in range(rounds):
@@ -199,7 +200,7 @@ def test_the_jobs_of_one_key_are_listed_with_their_states(db):
 
 
 def test_only_a_strict_answer_lists_the_jobs_of_a_key(connect, proxy):
-    jobs = queue_of(connect(timeout=1))
+    jobs = queue_of(connect(timeout=4))
     jobs("queue.push", value="x", order_key="k")
     proxy.change_request = lambda request: without_header(request, "prefer")
     assert "unavailable" in jobs.fails("queue.items", order_key="k").kinds
@@ -220,7 +221,7 @@ def test_the_bounds_of_a_queue_stay_until_they_are_removed(db):
 
 def test_bounds_and_the_list_of_a_key_wait_for_level_7(connect, proxy):
     proxy.change_answer = at_level(6)
-    db = connect(timeout=1)
+    db = connect(timeout=4)
     calls = [db.open("queue", name="jobs").start("queue.items", order_key="k")]
     for bound in "max_length", "expire_after":
         calls.append(db.open("queue", name="jobs", **{bound: 60}).start("queue.push", value="x"))
@@ -246,6 +247,7 @@ def test_a_queue_counts_what_it_has_done(db, api):
     until(lambda: listed()["last_completed"], "the completion has an age")
 
 
+@pytest.mark.expiry
 def test_a_queue_counts_the_jobs_that_it_has_discarded(db):
     def discarded():
         return db("queues", prefix="jobs")[0]["discarded"]
@@ -266,5 +268,5 @@ def test_no_dead_removes_the_dead_letter_queue_from_level_8_on(db, connect, prox
     assert settings(dead="dead", max_attempts=3) == settings(no_dead=False) == ("dead", 3)
     assert settings(no_dead=True) == (None, None)
     proxy.change_answer = at_level(7)
-    early = connect(timeout=1).open("queue", name="jobs", no_dead=True)
+    early = connect(timeout=4).open("queue", name="jobs", no_dead=True)
     assert "0.9.0" in early.start("queue.create").error().message

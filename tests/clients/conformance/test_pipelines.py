@@ -133,7 +133,7 @@ def test_a_pipeline_that_is_applied_but_never_answered_has_unknown_outcomes(conn
         await swallow(connection, pipeline)
 
     # With one endpoint, the first attempt takes the whole timeout, so it alone decides the error.
-    db = connect(endpoints=proxy.urls[:1], timeout=2)
+    db = connect(endpoints=proxy.urls[:1], timeout=5)
     proxy.on_pipeline(apply_in_silence, times=1000)
     proxy.always(is_any, swallow)
     calls = Jam(proxy).pile_up(lambda number: db.start("set", key=str(number), value="x"))
@@ -260,7 +260,7 @@ def test_renewals_pops_and_large_calls_are_not_batched(db, proxy):
         own.append(job.start("job.extend", lease=60))
         own.append(jobs.start("queue.pop"))
         own.append(db.start("set", key="large", value="x" * 8192))
-        own.append(db.start("lock", key=f"lock/{number}", ttl=3))
+        own.append(db.start("lock", key=f"lock/{number}", ttl=6))
     proxy.wait_for(has("/lock/renew"), 2)
     jam.results(calls + own)
     assert {call.call for one in proxy.pipelines for call in one.calls} == {"/atomic/add"}

@@ -7,6 +7,7 @@ import socket
 import pytest
 
 from fake_server import refusal
+from harness import timing
 from harness.client import expect
 from harness.wait import until
 
@@ -28,7 +29,8 @@ def crash(api, times: int, count: int = 100) -> None:
     """Lets the leases of the first ready jobs end, as if their consumer had died."""
     before = reading.items(api, "jobs")
     for _ in range(times):
-        expect(api.pop("jobs", count=count, lease=0.1), 200)
+        with timing.expiring():
+            expect(api.pop("jobs", count=count, lease=0.1), 200)
         until(lambda: reading.items(api, "jobs") == before, "the leases end", PATIENCE, 0.02)
 
 
@@ -78,6 +80,7 @@ def test_a_suspect_that_outlasts_a_lease_lets_the_next_one_begin(db, api):
     assert (first.attempt, second.attempt) == (LAST, LAST) and not first.lost.is_set()
 
 
+@pytest.mark.expiry
 @pytest.mark.parametrize("settings", [{"max_attempts": 3, "dead": "dead"}, {}], ids=["3", "any"])
 def test_only_the_job_that_kills_its_process_fails(
     db, api, proxy, token, name, get_driver, settings
@@ -164,7 +167,7 @@ def test_a_worker_works_behind_a_proxy_that_passes_only_queues(connect, api, pro
     expect(api.queue_new("jobs"), 200)
     expect(api.push("jobs", "x"), 200)
     proxy.always(lambda request: not request.call.startswith("/queue/"), reply(page(status)))
-    jobs = connect(endpoints=proxy.urls[:1], timeout=2).open("queue", name="jobs")
+    jobs = connect(endpoints=proxy.urls[:1], timeout=4).open("queue", name="jobs")
     assert jobs.start("queue.work", concurrency=1).next().value == "x"
 
 

@@ -36,6 +36,7 @@ def expect_soon(began):
 
 
 @pytest.mark.timing
+@pytest.mark.gate
 @also_green
 def test_open_writes_move_to_the_node_that_is_ready(db, api, proxy):
     db("set", key="k", value="1")

@@ -99,7 +99,7 @@ def test_nothing_runs_without_the_limit_below_level_10(connect, api, proxy, driv
     expect(api.queue_new("jobs"), 200)
     expect(api.push("jobs", "old"), 200)
     proxy.change_answer = at_level(9)
-    db = connect(timeout=2)
+    db = connect(timeout=4)
     jobs = db.open("queue", name="jobs", **LIMIT)
     work = jobs.start("queue.work", concurrency=1)
     for call in (

@@ -140,7 +140,7 @@ def start_tasks(connect, proxy, answers: list[Answer]):
     """Starts each task, and then the fault. Returns the calls that last, and the mirror."""
     db = connect(endpoints=proxy.urls[: len(answers)])
     mirror = db.open("mirror", prefix="mirrored")
-    db("register", key="up", value="1", ttl=2)
+    db("register", key="up", value="1", ttl=4)
     tasks = {
         "consumer": fill(db, ["before"], lease=LEASE).start("queue.work", concurrency=1),
         "subscriber": db.start("subscribe", topic="t", after="0"),

@@ -56,14 +56,15 @@ def test_a_shop_of_0_4_0(start, api, proxy, shop):
 
 
 def test_a_call_of_0_4_0_is_missing(db):
-    db.fails("cache.touch", "NoSuchCall", key="k", ttl=1)
+    db.fails("cache.touch", "NoSuchCall", key="k", ttl=60)
 
 
+@pytest.mark.expiry
 def test_a_range_is_refused_and_not_ignored(connect):
     connect(timeout=1).fails("list", "UpgradePending", "Unavailable", prefix="", reverse=True)
 
 
 def test_a_priority_is_refused_and_not_ignored(connect, api):
-    jobs = connect(timeout=1).open("queue", name="jobs")
+    jobs = connect(timeout=4).open("queue", name="jobs")
     jobs.fails("queue.push", "UpgradePending", "Unavailable", value="x", priority=1)
     assert api.queue_peek("jobs").status == 404

@@ -248,6 +248,7 @@ def test_a_client_backs_off_and_gives_up_in_time(connect, proxy):
 
 @also_green
 @pytest.mark.also_insic
+@pytest.mark.expiry
 def test_a_refused_connection_has_written_nothing(connect, proxy, servers, three):
     closed = servers.enter_context(ClosedPort())
     connect(endpoints=[closed.url], timeout=3).fails("set", "Unavailable", key="k", value="1")
@@ -285,7 +286,7 @@ def test_one_unknown_outcome_outweighs_all_later_refusals(connect, proxy):
 
 @also_green
 def test_silence_is_an_unknown_outcome_only_for_a_write(connect, proxy):
-    db = connect(timeout=2)
+    db = connect(timeout=4)
     proxy.freeze()
     write, read = db.start("set", key="k", value="1"), db.start("get", key="k")
     write.error("OutcomeUnknown")

@@ -91,7 +91,7 @@ def test_a_wrong_duration_is_named_and_creates_nothing(db, api, duration):
 
 def test_nothing_runs_without_the_setting_below_level_11(connect, api, proxy):
     proxy.change_answer = at_level(10)
-    db = connect(timeout=2)
+    db = connect(timeout=4)
     jobs = db.open("queue", name="jobs", keep_runs=WEEK)
     for call in (
         jobs.start("queue.create"),

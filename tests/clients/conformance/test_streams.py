@@ -6,6 +6,8 @@ import json
 import threading
 import time
 
+import pytest
+
 from fake_server import HOLD, NO_LEADER, stream
 from harness.client import expect
 from harness.wait import until
@@ -204,6 +206,7 @@ def test_a_mirror_shows_a_new_state_only_when_that_is_whole(scripted):
     assert cursors(server)[:3] == [None, "5", None]
 
 
+@pytest.mark.expiry
 def test_a_mirror_of_the_cache_forgets_what_expires(db, api):
     expect(api.cache_set("up/a", "1", 600), 200)
     expect(api.cache_set("up/b", "2", 600), 200)

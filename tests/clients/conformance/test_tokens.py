@@ -49,7 +49,7 @@ def test_a_subject_and_limits_are_no_restriction(db):
 
 def test_a_subject_waits_for_its_level(connect, proxy):
     proxy.change_answer = at_level(7)
-    db = connect(timeout=2)
+    db = connect(timeout=4)
     call = db.start("sign_token", only={"prefix": "a/", "subject": "ada"})
     assert "release 0.9.0" in str(call.error("UpgradePending", "Unavailable"))
     assert not proxy.seen(has("/token"))

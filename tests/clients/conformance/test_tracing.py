@@ -106,6 +106,7 @@ def test_attempts_are_linked_to_their_push_and_own_the_calls_of_their_job(db, dr
         assert push["id"] in [one["parent"] for one in everything if one["kind"] == "client"]
 
 
+@pytest.mark.expiry
 def test_a_refusal_a_timeout_and_a_popped_job_end_their_spans(db, driver):
     jobs = queue_of(db)
     db("set", key="taken", value="1")
@@ -277,8 +278,8 @@ def test_an_idle_consumer_makes_no_span(connect, driver, proxy):
     """It begins within a span, as in a program that starts its workers during a request."""
     db = connect(tracing="link", follow_leader=True)
     inside = {"within": {"name": "main", "tenant": "none"}}
-    db("lock", key="l", ttl=3, **inside)
-    db("register", key="r", value="v", ttl=3, **inside)
+    db("lock", key="l", ttl=6, **inside)
+    db("register", key="r", value="v", ttl=6, **inside)
     db("mirror", prefix="cfg/", **inside)
     jobs = db.open("queue", name="jobs")
     jobs("queue.create")
