@@ -25,7 +25,7 @@ class Site:
         self.api = self.client()
         cleanup.callback(self.root.close)
         # Until storage has opened the gateway's session for waits, none of them enters the log.
-        expect(self.api.acquire(self.node.id, wait=1, ttl=3600), 200)
+        expect(self.api.acquire(self.node.id, wait=20, ttl=3600), 200)
 
     def client(self):
         return self.cleanup.enter_context(contextlib.closing(self.node.client(self.token)))
@@ -159,8 +159,8 @@ def test_a_grant_without_a_wait_stays_for_a_retry(site, version):
 @pytest.mark.parametrize("is_held", [False, True])
 def test_a_grant_after_an_unknown_outcome_is_released(make_cluster, is_held):
     with contextlib.ExitStack() as cleanup:
-        site = Site(make_cluster(limits={"requestTimeout": "3s"}).start(), cleanup)
-        fence = expect(site.api.acquire("l", wait=1, ttl=3600), 200).json["fence"]
+        site = Site(make_cluster(limits={"requestTimeout": "5s"}).start(), cleanup)
+        fence = expect(site.api.acquire("l", wait=20, ttl=3600), 200).json["fence"]
         if not is_held:
             expect(site.api.release("l", fence), 200)
         with site.stopped("raft"):

@@ -31,6 +31,7 @@ def test_the_time_left_runs_down_and_reading_does_not_prolong_it(api):
     assert seen == sorted(seen, reverse=True) and seen[0] - seen[-1] > 0.07
 
 
+@pytest.mark.expiry
 def test_an_entry_is_gone_when_its_time_is_over(api, patience):
     begun = time.monotonic()
     expect(api.cache_set("short", "value", 0.4), 200)
@@ -91,6 +92,7 @@ def test_a_stale_read_is_answered(api):
 # ---- setnx, cas
 
 
+@pytest.mark.expiry
 def test_setnx_sets_what_is_absent_or_has_expired(api):
     expect(api.post("/cache/setnx", {"key": "lock", "value": "a", "ttl": 0.3}), 200)
     until(lambda: api.cache_get("lock").status == 404, "expired", timeout=5)
@@ -109,6 +111,7 @@ def test_cas_replaces_what_is_as_expected_and_its_time(api):
     assert answer["data"] == "2" and answer["ttl"] > 90
 
 
+@pytest.mark.expiry
 def test_cas_finds_nothing_once_it_has_expired(api):
     expect(api.cache_set("key", "1", 0.2), 200)
     until(lambda: api.cache_get("key").status == 404, "expired", timeout=5)
@@ -119,6 +122,7 @@ def test_cas_finds_nothing_once_it_has_expired(api):
 
 
 @pytest.mark.parametrize("ttl", [0.001, 0.25, 1, 1.5, TTL_MAX, float(TTL_MAX), 1e-9])
+@pytest.mark.expiry
 def test_times_that_are_taken(api, ttl):
     expect(api.cache_set("key", "value", ttl), 200)
 
@@ -198,6 +202,7 @@ def test_a_token_is_needed_and_scopes_are_apart(shared, shared_cluster, api):
 # ---- walking
 
 
+@pytest.mark.expiry
 def test_a_walk_shows_what_has_not_expired_in_byte_order(api):
     for name in ("a:2", "a:10", "b:1", "a:1"):
         expect(api.cache_set(name, name.upper(), 60), 200)
@@ -220,6 +225,7 @@ def test_a_walk_shows_what_has_not_expired_in_byte_order(api):
 # ---- limits of the node
 
 
+@pytest.mark.expiry
 def test_the_cache_is_bounded_and_expired_bytes_come_back(make_cluster):
     cluster = make_cluster(cache={"maxBytes": "1MiB"}).start()
     client = cluster.nodes[0].client(cluster.create_key("full"))
@@ -257,6 +263,7 @@ def test_requests_of_the_cache_are_limited_by_themselves(make_cluster):
 
 
 @pytest.mark.parametrize("end", ["stop", "kill"])
+@pytest.mark.expiry
 def test_entries_outlast_restarts_with_their_remaining_time(cluster, node, end):
     client = node.client(cluster.create_key("restart"))
     sent = time.monotonic()
@@ -292,6 +299,7 @@ def test_a_bump_counts_until_the_deadline_of_the_first(api):
     assert 290 < expect(api.cache_bump("other", 1), 200).json["ttl"] <= 300
 
 
+@pytest.mark.expiry
 def test_a_bump_begins_again_after_the_deadline(api):
     expect(api.cache_bump("hits", 7, 0.2), 200)
     until(lambda: api.cache_get("hits").status == 404, "the end of the entry")

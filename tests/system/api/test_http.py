@@ -205,14 +205,14 @@ def test_an_upload_may_take_longer_than_an_idle_connection_lasts(make_cluster, s
 def test_a_reload_changes_how_long_connections_may_be_idle(make_cluster, tmp_path):
     cluster = make_cluster(tls=Authority(tmp_path / "ca").sign()).start()
     node = cluster.nodes[0]
-    cluster.rewrite(limits={"idleTimeout": "1s"})
+    cluster.rewrite(limits={"idleTimeout": "4s"})
     node.process.send_signal(signal.SIGHUP)
     node.log.wait_for("config_reloaded", process="gateway0")
     begun = time.monotonic()
     with http2.connect(node) as idle:
         while idle.recv(4096):  # times out after 10 s
             pass
-    assert time.monotonic() - begun > 0.9
+    assert time.monotonic() - begun > 3.9
 
 
 @pytest.mark.slow

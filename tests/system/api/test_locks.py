@@ -65,6 +65,7 @@ def test_renewing_moves_the_end(api):
     expect(api.renew("other", fence), 409, "LOCK_LOST")
 
 
+@pytest.mark.expiry
 def test_a_lock_is_lost_when_its_time_is_over(api):
     fence = expect(api.acquire("l", ttl=0.2), 200).json["fence"]
     until(lambda: expect(api.lock_get("l"), 200).json["holders"] == [], "the end of the lock")
@@ -204,6 +205,7 @@ def test_the_same_idempotency_key_gets_the_same_fence(api):
     assert first.json["fence"] == again.json["fence"] and again.headers["Idempotency-Replayed"] == "true"
 
 
+@pytest.mark.expiry
 def test_a_repeated_request_is_told_how_much_time_is_left(api):
     """The first answer may be older than the time to live that it tells."""
     expect(api.post("/lock/acquire", {"key": "short", "ttl": 0.5}, key="a"), 200)

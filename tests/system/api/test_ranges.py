@@ -241,6 +241,7 @@ def test_insic_passes_over_a_node_that_lacks_the_call(shared, api, insic, run, w
 # ---- /lock/list
 
 
+@pytest.mark.expiry
 def test_locks_with_their_holders_and_waiters(shared, api, run):
     def acquire(owner, key):
         with closing(shared.client(api.token)) as client:

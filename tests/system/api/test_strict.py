@@ -21,18 +21,18 @@ BODIES = {
     **OTHERS,
     "/delete": {"key": "k", "old_value": "", "encoding": "base64", "index": 1},
     "/bump": {"key": "k", "value": 1, "exact": True},
-    "/cache/bump": {"key": "k", "value": 1, "exact": True, "ttl": 1},
+    "/cache/bump": {"key": "k", "value": 1, "exact": True, "ttl": 60},
     "/batchset": {"items": [{"key": "k", "value": "", "encoding": "base64"}]},
     "/atomic/new": {"key": "k", "value": 1, "overwrite": True},
-    "/lock/acquire": {"key": "k", "ttl": 1, "wait": 0, "owner": "o", "limit": 2},
-    "/queue/new": {"key": "k", "lease": 1, "max_attempts": 1, "dead": "d"}
+    "/lock/acquire": {"key": "k", "ttl": 60, "wait": 0, "owner": "o", "limit": 2},
+    "/queue/new": {"key": "k", "lease": 60, "max_attempts": 1, "dead": "d"}
     | {"paused": False, "create": True},
     "/queue/push": {"key": "k", "value": "", "encoding": None, "delay": 1} | HELD,
-    "/queue/pop": {"key": "k", "wait": 0, "lease": 1, "count": 1},
+    "/queue/pop": {"key": "k", "wait": 0, "lease": 60, "count": 1},
     "/queue/ack": {"key": "k", "ids": ["1-1-1"]},
     "/queue/nack": {"key": "k", "ids": ["1-1-1"], "delay": 1, "counts": False, "error": "e"},
     "/delete/prefix": {"prefix": "none", "of": "cache", "all": True},
-    "/cache/touch": {"key": "k", "ttl": 1},
+    "/cache/touch": {"key": "k", "ttl": 60},
     "/events": {"topic": "t", "data": {"any": 1}, "encoding": None} | HELD,
 }
 OTHER_BODIES = {

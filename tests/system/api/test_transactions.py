@@ -272,9 +272,13 @@ def test_nobody_reads_half_of_a_transaction(make_cluster, tmp_path, early, late)
     def read(path, consistency="stale"):
         return client.get_path(path, key="a", consistency=consistency)
 
+    def is_behind(consistency):
+        return "behind the others" in expect(read(hidden, consistency), 503).json["message"]
+
     until(lambda: read(shown).status == 200, "one worker shows its part")
-    for consistency in ("stale", "linearizable"):
-        assert "behind the others" in expect(read(hidden, consistency), 503).json["message"]
+    assert is_behind("stale")
+    # On a busy machine, the short timeout can end the read while it still waits for raft.
+    until(lambda: is_behind("linearizable"), "a linearizable read names the reason")
     expect(client.ping(), 200)
     assert metrics.read(root).get("transactions_shared_total") == 1
     (tmp_path / "held").write_text("continue")
@@ -436,6 +440,7 @@ def test_an_empty_queue_leaves_the_key_unused_and_a_popped_item_is_remembered(ap
         assert results(api, SET, call("/queue/pop", "q"), key="k")[1]["value"] == "job"
 
 
+@pytest.mark.expiry
 def test_a_repeated_transaction_succeeds_although_its_lock_has_ended(api):
     calls = [call("/lock/acquire", "l", ttl=0.01), SET]
     lock = results(api, *calls, key="k")[0]

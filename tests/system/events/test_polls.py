@@ -101,6 +101,7 @@ def test_a_node_that_stops_answers(node, cluster):
     client.close()
 
 
+@pytest.mark.expiry
 def test_a_get_waits_for_a_cache_entry(shared, api):
     expect(api.cache_set("k", "expired", 0.001), 200)
     until(lambda: api.cache_get("k").status == 404, "the entry has expired")

@@ -35,7 +35,7 @@ OTHERS = {
     "/queue/pop": {"key": "k"},
     "/queue/ack": {"key": "k", "id": "1-1-1"},
     "/queue/nack": {"key": "k", "id": "1-1-1"},
-    "/queue/extend": {"key": "k", "id": "1-1-1", "lease": 1},
+    "/queue/extend": {"key": "k", "id": "1-1-1", "lease": 60},
     "/queue/delete": {"key": "k"},
     "/queue/move": {"key": "k", "to": "d", "jobs": [NO_JOB]},
     "/queue/remove": {"key": "k", "jobs": [NO_JOB]},

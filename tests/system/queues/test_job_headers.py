@@ -97,6 +97,7 @@ def test_wrong_headers_are_refused_if_strict_and_otherwise_left_out(jobs, shared
     shared.log.wait_for("headers_ignored")
 
 
+@pytest.mark.expiry
 def test_headers_never_change(jobs):
     job = jobs.push("q", "first", unique="u", delay=LONG, headers=ODD).json["job"]
     assert listed(jobs, state="delayed") == [ODD]

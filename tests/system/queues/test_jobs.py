@@ -48,6 +48,7 @@ def test_a_leased_item_is_gone_when_it_is_acked(jobs):
     assert popped.index >= acked.index + 2  # the shared node has entries of its own
 
 
+@pytest.mark.expiry
 def test_a_lease_that_ends_brings_the_item_back_to_its_place(jobs):
     push_all(jobs, "ab")
     first = expect(jobs.pop("q", lease=0.05), 200).json
@@ -59,6 +60,7 @@ def test_a_lease_that_ends_brings_the_item_back_to_its_place(jobs):
     expect(jobs.ack("q", again["id"]), 200)
 
 
+@pytest.mark.expiry
 def test_an_ack_after_the_lease_counts_while_nobody_else_has_the_item(jobs):
     push_all(jobs, "a")
     lease = expect(jobs.pop("q", lease=0.01), 200).json["id"]
@@ -67,6 +69,7 @@ def test_an_ack_after_the_lease_counts_while_nobody_else_has_the_item(jobs):
     assert lengths(jobs) == (0, 0, 0)
 
 
+@pytest.mark.expiry
 def test_nack_and_extend(jobs):
     push_all(jobs, "ab")
     first = expect(jobs.pop("q", lease=30), 200).json["id"]
@@ -84,6 +87,7 @@ def test_nack_and_extend(jobs):
 
 
 @pytest.mark.parametrize("is_call", [False, True])
+@pytest.mark.expiry
 def test_a_nack_after_the_end_of_the_lease_delays_the_item(jobs, is_call):
     push_all(jobs, "a")
     body = {"key": "q", "id": expect(jobs.pop("q", lease=0.01), 200).json["id"], "delay": 3600}
@@ -194,6 +198,7 @@ def test_leases_of_others(jobs, shared, shared_cluster):
 # ---- waiting, and leaving
 
 
+@pytest.mark.expiry
 def test_a_waiting_pop_gets_what_comes_back_and_what_becomes_due(jobs, shared, shared_cluster, token):
     client = Client(shared.http_port, token, timeout=90)
     frees = [

@@ -129,6 +129,7 @@ def test_settings_stay_until_they_are_named(jobs: Client, send: Send) -> None:
     expect(jobs.queue_new("missing", max_leased=1, create=False), 404, "QUEUE_NOT_FOUND")
 
 
+@pytest.mark.expiry
 def test_a_free_place_goes_to_a_waiter(shared_cluster: Cluster, jobs: Client) -> None:
     expect(jobs.queue_new("q", max_leased=2), 200)
     for value in "abcd":

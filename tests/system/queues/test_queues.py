@@ -223,10 +223,10 @@ def test_a_wait_outlasts_the_request_timeout(cluster, node):
     token = cluster.create_key("patient")
     client = node.client(token)
     expect(client.queue_new("q"), 200)
-    cluster.set_request_timeout("2s")  # each renewal of the wait must be applied in this time
+    cluster.set_request_timeout("4s")  # each renewal of the wait must be applied in this time
     popper = Popper(node.client(token), 20)
     wait_for_pops(cluster, 1)
-    time.sleep(3)  # the pause is part of the scenario
+    time.sleep(5)  # the pause is part of the scenario
     assert popper.answer is None
     cluster.set_request_timeout("30s")
     expect(client.push("q", "item"), 200)

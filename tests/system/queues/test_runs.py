@@ -30,6 +30,7 @@ def setting(client, key="q"):
     return queue.get("keep_runs")
 
 
+@pytest.mark.expiry
 def test_each_attempt_has_a_run_with_all_that_a_new_push_needs(api):
     expect(api.queue_new("q", max_attempts=2, dead="dead"), 200)
     fields = {"encoding": "base64", "headers": {"a": "b"}, "priority": -3, "order_key": "k"}

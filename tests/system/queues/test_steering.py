@@ -232,6 +232,7 @@ def test_age_counts_from_the_push_and_oldest_from_the_return(jobs):
 # ---- errors, and lists of ids
 
 
+@pytest.mark.expiry
 def test_an_error_stays_until_the_next_attempt_fails(api):
     def fail(**fields):
         expect(api.nack("q", api.pop("q", lease=LONG).json["id"], **fields), 200)

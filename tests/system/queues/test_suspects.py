@@ -8,6 +8,7 @@ from contextlib import closing
 
 import pytest
 
+from harness import timing
 from harness.calls import STRICT, both_ways
 from harness.client import expect
 from harness.wait import until
@@ -34,7 +35,8 @@ def make_suspects(client, values):
     for value in values:
         expect(client.push("q", value), 200)
     for _ in range(2):
-        items = expect(client.pop("q", count=9, lease=0.05), 200).json["items"]
+        with timing.expiring():
+            items = expect(client.pop("q", count=9, lease=0.05), 200).json["items"]
         assert ["suspect" in item for item in items] == [False] * len(values)
         until(lambda: length(client)["leased"] == 0, "the leases end")
 
@@ -72,6 +74,7 @@ def test_a_suspect_that_returns_goes_to_a_waiting_pop_which_can_be_repeated(jobs
     assert jobs.all_items("q", job=first["job"])[0]["consumer"] == "c"
 
 
+@pytest.mark.expiry
 def test_a_crash_in_the_last_attempt_earns_a_retrial_and_the_dead_letter_names_it(jobs):
     key = "long/" + "x" * 100
     expect(jobs.queue_new(key, max_attempts=3, dead="dead"), 200)
@@ -98,6 +101,7 @@ def test_no_dead_removes_the_dead_letter_queue_and_max_attempts(jobs, send):
     assert settings() == {"lease"}
 
 
+@pytest.mark.expiry
 def test_jobs_that_expire_without_a_dead_letter_queue_are_reported(cluster, node):
     with closing(cluster.tenant("shop")) as client:
         expect(client.queue_new("texts", expire_after=1), 200)
@@ -113,6 +117,7 @@ def test_jobs_that_expire_without_a_dead_letter_queue_are_reported(cluster, node
 
 
 @pytest.mark.extra
+@pytest.mark.expiry
 def test_an_idle_node_logs_the_rest_of_the_deleted_jobs_after_a_minute(cluster, node):
     with closing(cluster.tenant("shop")) as client:
         for queue in ("texts", "bills"):
@@ -218,6 +223,7 @@ def test_max_length_refuses_only_producers(jobs, send):
     )
 
 
+@pytest.mark.expiry
 def test_a_job_that_waits_too_long_becomes_a_dead_letter_or_is_deleted(jobs):
     for key in ("q", "plain"):
         expect(jobs.queue_new(key, expire_after=1), 200)

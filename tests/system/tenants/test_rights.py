@@ -52,7 +52,7 @@ def fields(path, name):
         return {"key": name}
     names = {"key": name, "topic": name, "keys": ["in/a", name]}
     names["items"] = [{"key": key, "value": "1"} for key in names["keys"]]
-    values = {"value": "1", "new_value": "1", "delta": 1, "data": 1, "id": "1-1-1", "lease": 1}
+    values = {"value": "1", "new_value": "1", "delta": 1, "data": 1, "id": "1-1-1", "lease": 600}
     values["jobs"] = [NO_JOB]
     if path.endswith("/cas"):
         values["old_value"] = "1"
