@@ -89,6 +89,7 @@ def test_counters_and_cache_entries(shared, api, token):
 
 
 @pytest.mark.timing
+@pytest.mark.gate
 def test_an_entry_expires_at_its_deadline(shared, api, token):
     """Within 50 ms, in the best of some tries: the machine may be busy."""
     late = []
