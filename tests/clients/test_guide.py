@@ -158,7 +158,7 @@ def writer_of(pipe):
 @pytest.mark.slow
 def test_a_pool_that_is_killed_loses_no_job(shell, api, tmp_path):
     work, push = examples("jobs", "Worker pools") + examples("jobs", "Pushing a job")
-    work = python(replaced(work, "lease=10", "lease=3"))
+    work = python(replaced(work, "lease=10", "lease=4"))
     report = tmp_path / "report.txt"
     os.mkfifo(report)
     shell.run(python(push))
@@ -294,7 +294,7 @@ def test_transfers_keep_the_sum(shell):
 def test_a_job_that_runs_twice_counts_once(shell, api, tmp_path):
     (order,) = examples("transactions", "An order without an outbox")
     (work,) = examples("transactions", "Exactly-once job processing")
-    work = python(PRICE_OF, replaced(work, "lease=10", "lease=2"))
+    work = python(PRICE_OF, replaced(work, "lease=10", "lease=4"))
     (tmp_path / "hold").touch()
     shell.run(python(order))
     slow = shell.start(work + " 2>errors")
