@@ -50,12 +50,14 @@ def test_the_others_continue_when_a_leader_is_killed(three):
 
 
 @pytest.mark.gate
+@pytest.mark.varied
 @pytest.mark.timing
+@pytest.mark.parametrize("rounds", [3, 1])
 def test_a_leader_killed_with_all_it_has_is_latency_to_the_clients_of_others(
-    three, record_property
+    three, record_property, rounds
 ):
     with Workload(three) as work:
-        for _ in range(3):
+        for _ in range(rounds):
             leader, begun = three.wait_leader(), time.monotonic()
             survivors = three.followers(leader)
             leader.kill()

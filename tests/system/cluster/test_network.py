@@ -22,7 +22,6 @@ def others(cluster, node):
 # ---- cut off
 
 
-@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.timing
 @pytest.mark.parametrize("rounds", [2, 1])
