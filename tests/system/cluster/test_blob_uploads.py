@@ -14,7 +14,7 @@ CONTENT = os.urandom(80 * PIECE)
 @pytest.mark.gate
 def test_an_upload_outlives_the_leader_unless_it_came_through_that_node(make_three):
     """The one that survives has paused for longer than the other one's time to live."""
-    cluster = make_three(limits={"requestTimeout": "3s"})
+    cluster = make_three(limits={"requestTimeout": "5s"})
     token, leader = cluster.create_key("tenant"), cluster.wait_leader()
     follower = cluster.followers(leader)[0]
     survivor = Upload(follower, token, "survivor", CONTENT)

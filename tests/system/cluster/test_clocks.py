@@ -199,6 +199,7 @@ def test_after_a_full_stop_one_clock_alone_does_not_make_time_jump(clocks):
         assert entry.check(node)
 
 
+@pytest.mark.expiry
 def test_a_node_whose_first_packets_are_lost_reads_no_entry_before_it_knows_the_time(clocks):
     cluster, _ = clocks(0, 0, 0, network=True)
     entry, over = Entry(cluster, 60), Entry(cluster, 0.05, "over")

@@ -166,6 +166,7 @@ def is_empty(client):
     return answer.status == 200 and sum(answer.json[name] for name in ("length", "leased", "delayed")) == 0
 
 
+@pytest.mark.expiry
 @pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("jobs, rounds", [(JOBS, 2), (4000, 1)])

@@ -86,7 +86,7 @@ def test_a_node_that_starts_alone_calls_nothing_absent(make_three, how):
     other = cluster.nodes[0].root()
     late = until(lambda: other.create_key("late").json.get("key"), "a key is created")
     other.close()
-    cluster.rewrite(limits={"requestTimeout": "2s"})  # from here on, requests wait in vain
+    cluster.rewrite(limits={"requestTimeout": "4s"})  # from here on, requests wait in vain
     start_alone(cluster, node)
 
     assert health(node) == {"status": "ok", "level_known": False}

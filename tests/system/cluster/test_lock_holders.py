@@ -155,6 +155,7 @@ def test_waiters_survive_the_leader_and_are_served_in_order(make_three):
         one.close()
 
 
+@pytest.mark.expiry
 def test_locks_outlive_a_restart_of_all_nodes_and_end_in_time(three):
     token = three.create_key("locks")
     client = three.nodes[0].client(token)

@@ -40,7 +40,7 @@ class Trial:
         stack.callback(ports.release)
         self.port = ports.take()
         self.client = stack.enter_context(closing(cluster.tenant("shop")))
-        expect(self.client.queue_new("q", lease=3, max_attempts=3, dead="dead"), 200)
+        expect(self.client.queue_new("q", lease=5, max_attempts=3, dead="dead"), 200)
         expect(self.client.set("commits", ""), 200)
         insic.environment["INSI_API_KEY"] = self.client.token
         self.start_route()

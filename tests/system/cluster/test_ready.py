@@ -60,6 +60,7 @@ def test_voters_that_are_not_in_the_file(insic, make_cluster):
     until(lambda: lost in insic(*flags, "ready").text, "both are named", 30)
 
 
+@pytest.mark.timing
 def test_the_one_node_that_responds_gives_the_reason(insic, make_cluster):
     """A node says NO_LEADER later than its third of --timeout allows."""
     cluster = make_cluster(3, limits={"requestTimeout": "2s"}).start()

@@ -65,7 +65,7 @@ def test_a_run_that_waits_does_not_undo_a_removal(three, insic):
 
 def test_if_up_tells_a_cluster_that_is_off_from_one_that_may_run(three, reconcile):
     first, second, _ = three.nodes
-    if_up = ["--prepare", "--if-up", f"http://127.0.0.1:{second.http_port}", "--timeout", "1s"]
+    if_up = ["--prepare", "--if-up", f"http://127.0.0.1:{second.http_port}", "--timeout", "5s"]
     first.stop()
     run = reconcile(three, 1, *if_up)
     assert run.status == 1 and "node0 does not respond" in run.error

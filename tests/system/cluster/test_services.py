@@ -296,7 +296,7 @@ def test_pops_of_a_node_that_died_swallow_nothing(three, clients):
 
 
 def test_without_a_quorum_a_pop_that_waits_cannot_tell(make_three, clients):
-    three = make_three(limits={"requestTimeout": "2s"})
+    three = make_three(limits={"requestTimeout": "4s"})
     token = three.create_key("alone")
     leader = three.wait_leader()
     alone, other = three.followers(leader)

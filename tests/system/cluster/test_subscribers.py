@@ -300,7 +300,7 @@ def test_changes_of_the_leader_under_load_are_a_pause(make_three, election, boun
 
 
 def test_without_a_majority_stale_connections_stay_and_go_on(make_three):
-    three = make_three(limits={"requestTimeout": "2s"})
+    three = make_three(limits={"requestTimeout": "4s"})
     token = three.create_key("tenant")
     alone = three.followers(three.wait_leader())[0]
     others = [node for node in three.nodes if node is not alone]

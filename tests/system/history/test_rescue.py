@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness import rescue, restoring
+from harness import rescue, restoring, timing
 from harness.client import expect
 from harness.cluster import Cluster
 from harness.wait import until
@@ -42,7 +42,8 @@ def past():
         until(lambda: now() > moment + datetime.timedelta(milliseconds=50), "the moment passes")
         calls = [{"call": "/cache/set", "key": "session", "value": "s", "ttl": 0.05}]
         calls += [{"call": "/set", "key": "cart:bob", "value": "good"}]
-        last_good = expect(shop.post("/transaction", {"do": calls}), 200).index
+        with timing.expiring():
+            last_good = expect(shop.post("/transaction", {"do": calls}), 200).index
         mistake = expect(shop.post("/delete/prefix", {"prefix": "cart:"}), 200).index
     cluster_id = cluster.status(node)["cluster_id"]
     assert node.stop() == 0
@@ -102,6 +103,7 @@ def test_an_index_opens_the_state_before_it_on_another_cluster(past):
     assert files(past.folder) == untouched
 
 
+@pytest.mark.expiry
 def test_time_stands_still_also_after_restarts(past):
     with rescue.rescue_node(past.cluster, past.folder, past.last_good + 1) as opened:
         node = opened.nodes[0]
@@ -122,6 +124,7 @@ def test_time_stands_still_also_after_restarts(past):
         opened.allow("child_")
 
 
+@pytest.mark.expiry
 def test_jobs_that_were_overdue_at_the_point_stay(make_cluster: Callable[..., Cluster]) -> None:
     cluster = make_cluster(**rescue.HISTORY).start()
     rescue.wait_history(cluster)

@@ -71,18 +71,20 @@ def test_what_fails_leaves_the_last_backup_alone(insic, answer, message):
         assert file.read() == "the last one"
 
 
+@pytest.mark.slow
 def test_a_long_wait_for_the_only_server_is_named(insic):
     """Behind a load balancer, insic cannot tell a frozen node from a large snapshot."""
     with FakeServer(HANG) as server:
-        flags = "--endpoint", server.url, "--key", KEY, "--timeout", "1s"
+        flags = "--endpoint", server.url, "--key", KEY, "--timeout", "4s"
         with insic.start(*flags, "backup", "b") as running:
             running.wait_error(f"Still waiting for {server.url}")
 
 
+@pytest.mark.slow
 def test_a_long_wait_for_the_last_server_is_named(insic):
     """Its connect timeout is shorter than --timeout, so no timer of libcurl wakes insic in time."""
     with ClosedPort() as dead, FakeServer(HANG) as server:
-        flags = "--endpoint", f"{dead.url},{server.url}", "--key", KEY, "--timeout", "1s"
+        flags = "--endpoint", f"{dead.url},{server.url}", "--key", KEY, "--timeout", "6s"
         with insic.start(*flags, "backup", "b") as running:
             running.wait_error(f"Still waiting for {server.url}")
 

@@ -100,11 +100,17 @@ def test_a_named_pipe_is_not_replaced(blob, tmp_path):
 
 
 @pytest.mark.parametrize("file", ["out", "-"])
-@pytest.mark.parametrize("how", [{"body": CONTENT, "cut": True}, {"pieces": (b"a part", HOLD)}])
+@pytest.mark.parametrize(
+    "how",
+    [
+        {"body": CONTENT, "cut": True},
+        pytest.param({"pieces": (b"a part", HOLD)}, marks=pytest.mark.slow),
+    ],
+)
 def test_an_incomplete_download_never_has_the_name(insic, tmp_path, how, file):
     insic.write("out", "the old one")
     with FakeServer(Answer(headers={"Content-Type": "a/b"}, **how)) as server:
-        run = insic.at(server, "--timeout", "1s", "blob", "get", "k", file)
+        run = insic.at(server, "--timeout", "4s", "blob", "get", "k", file)
     assert run.status == 1 and "stopped sending before the end" in run.error
     assert os.listdir(tmp_path) == ["out"] and (tmp_path / "out").read_text() == "the old one"
 

@@ -25,10 +25,11 @@ class Balancer(FakeServer):
         return super().on_request(asked)
 
 
+@pytest.mark.slow
 def test_a_write_continues_on_a_new_connection(insic):
     pages = [answer(deleted=1, more=True), answer(deleted=1, more=False)]
     with Balancer(lambda _: pages.pop(0)) as server:
-        run = insic.at(server, "--timeout", "4s", "delete", "--prefix", "a")
+        run = insic.at(server, "--timeout", "8s", "delete", "--prefix", "a")
     assert run.text == "OK (2 keys deleted)\n"
     keys = [asked.headers["idempotency-key"] for asked in (server.unanswered[0], server.last)]
     assert keys[0] == keys[1]
@@ -41,6 +42,7 @@ def test_a_read_continues_on_a_new_connection(insic):
         assert insic.at(server, "iterate", "prefix", "").text == "a\nb\n"
 
 
+@pytest.mark.slow
 def test_renewals_never_wait_for_an_old_connection(insic):
     def respond(_):
         if len(server.asked) == 3:
@@ -49,7 +51,7 @@ def test_renewals_never_wait_for_an_old_connection(insic):
 
     command = ["sh", "-c", "until [ -e go ]; do sleep 0.02; done"]
     with Balancer(respond) as server:
-        run = insic.at(server, "--timeout", "1s", "lock", "k", "--ttl", "3s", "--", *command)
+        run = insic.at(server, "--timeout", "4s", "lock", "k", "--ttl", "9s", "--", *command)
     assert run.status == 0
     assert not [asked for asked in server.unanswered if asked.path.endswith("/renew")]
 

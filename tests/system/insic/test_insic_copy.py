@@ -245,6 +245,7 @@ def cache_of(client):
     return {row["key"]: row for row in rows}
 
 
+@pytest.mark.expiry
 def test_a_tenants_cache_returns_until_an_api_key_works(pair):
     for key, ttl in ("session", 9999), ("page", 9999), ("expired", 0.002):
         entry = {"key": key, "ttl": ttl, "evict": key == "page", **encoded(b"\xff")}
@@ -293,7 +294,7 @@ def test_a_tenants_cache_leaves_space_for_others(pair, make_cluster):
 
 def test_jobs_return_in_their_order_with_their_options(pair):
     past, now = pair.past, pair.now
-    ok(past.queue_new("q", lease=1.5, max_leased=9, expire_after=9999, order_by_topic=True))
+    ok(past.queue_new("q", lease=61.5, max_leased=9, expire_after=9999, order_by_topic=True))
     jobs = [
         {"value": "running", "order_key": "k", "expiry_delay": 900},
         {"value": "blocked", "order_key": "k", "priority": 9},

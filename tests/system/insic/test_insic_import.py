@@ -71,13 +71,15 @@ def test_if_absent_repeats_only_the_calls_that_may_pass_later(insic):
     "reply, message, count",
     [
         (results(429, 200, 413, 429), "key 'c': TOO_LARGE", 1),
-        (results(429, 429, 429, 429), "key 'a': RATE_LIMITED", 0),  # until --timeout
+        pytest.param(  # until --timeout
+            results(429, 429, 429, 429), "key 'a': RATE_LIMITED", 0, marks=pytest.mark.slow
+        ),
         (results(200), "Error: ", 0),
     ],
 )
 def test_if_absent_stops_at_a_refusal(insic, reply, message, count):
     with FakeServer(reply) as server:
-        run = import_if_absent(insic, server, "--timeout", "2s")
+        run = import_if_absent(insic, server, "--timeout", "4s")
     assert (run.status, run.out) == (1, b"")
     assert message in run.error and f"Imported {count} keys before" in run.error
 

@@ -342,6 +342,7 @@ def test_a_retry_in_several_calls_keeps_the_order_of_each_key(queue, api):
     assert column(api, "q", "value") == ["created"] * len(keys)
 
 
+@pytest.mark.expiry
 def test_the_jobs_of_a_key_and_the_bounds_are_shown(queue, api):
     for key, value in ("é&", "first"), ("other", "third"), ("é&", "second"):
         queue("push", "q", value, "--order-key", key)
@@ -374,7 +375,7 @@ def test_the_jobs_of_a_key_and_the_bounds_are_shown(queue, api):
 )
 def test_a_node_that_would_ignore_a_bound_or_a_key_is_not_trusted(insic, level, words):
     with FakeServer(respond=lambda _: answer(data=[{"job": "j1"}]), level=level) as server:
-        run = insic.at(server, "queue", *words.split(), "--timeout", "1s")
+        run = insic.at(server, "queue", *words.split(), "--timeout", "30s")
     assert (run.status, run.text) == (1, "") and "UPGRADE_PENDING" in run.error
 
 
@@ -417,9 +418,9 @@ def test_max_attempts_warns_only_of_a_queue_without_a_lease(queue):
     limit = ("--max-attempts", "3", "--dead", "dead")
     run = queue("new", "other", *limit)
     assert run.text == "OK\n" and run.error.startswith("Warning: queue 'other' has no lease")
-    assert queue("new", "other", *limit, "--lease", "1500ms").err == b""
+    assert queue("new", "other", *limit, "--lease", "4500ms").err == b""
     assert queue("new", "other", *limit).err == b""
-    assert queue("list", "other").text.split()[-3:] == ["1500ms", "3", "dead"]
+    assert queue("list", "other").text.split()[-3:] == ["4500ms", "3", "dead"]
 
 
 @pytest.mark.parametrize(

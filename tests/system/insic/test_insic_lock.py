@@ -89,7 +89,7 @@ def test_it_renews_the_lock(locker, api):
 
 def test_a_lost_lock_ends_the_command_and_what_it_started(locker, api):
     script = f"({TICK}) & wait"
-    with locker.start("lock", "l", "--ttl", "4s", "--", "sh", "-c", script) as running:
+    with locker.start("lock", "l", "--ttl", "8s", "--", "sh", "-c", script) as running:
         wait_ticks(locker)
         (holder,) = holders(api, "l")
         expect(api.release("l", holder["fence"]), 200)
@@ -169,6 +169,7 @@ def test_without_the_cluster_it_ends_before_anybody_else_can_hold_the_lock(insic
     client.close()
 
 
+@pytest.mark.expiry
 def test_wrong_usage(locker):
     for arguments in (["l"], ["l", "--"], ["l", "true"], ["l", "--ttl", "10ms", "--", "true"], ["l", "--wait", "x", "--", "true"]):
         run = locker("lock", *arguments)

@@ -138,6 +138,7 @@ def test_a_write_without_an_answer_ends_with_the_timeout_and_is_unknown(insic):
     timing.expect_below(took, 7)
 
 
+@pytest.mark.timing
 def test_a_node_that_takes_connections_and_is_silent_gets_no_write(insic):
     with SilentPort() as silent, FakeServer(DONE) as good:
         insic.configure(silent.binding, good.binding)

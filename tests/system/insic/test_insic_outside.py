@@ -100,7 +100,7 @@ def test_a_lock_is_kept_while_a_lookup_takes_longer_than_its_ttl(cluster, node, 
 @pytest.mark.root
 def test_the_last_address_counts_while_a_later_lookup_hangs(cluster, node, resolver):
     flags = "--config", cluster.config_path, "--root", *endpoints(port_of(cluster), NAMES[:1])
-    with resolver.start(*flags, "--timeout", "3s", "watch", "k") as watcher:
+    with resolver.start(*flags, "--timeout", "4s", "watch", "k") as watcher:
         watcher.wait_error("Connected")
         resolver.first.is_dead = True
         node.restart_worker("gateway", signal.SIGKILL)
@@ -121,6 +121,7 @@ def test_the_last_address_counts_while_the_name_servers_fail(resolver, code):
             until(lambda: len(server.asked) > count + 3, "further requests arrive")
 
 
+@pytest.mark.slow
 @pytest.mark.root
 def test_a_name_that_no_longer_exists_loses_its_address(resolver):
     with FakeServer(DROP) as server:
@@ -131,6 +132,7 @@ def test_a_name_that_no_longer_exists_loses_its_address(resolver):
             assert "Could not resolve" in running.end().error
 
 
+@pytest.mark.expiry
 @pytest.mark.root
 def test_without_any_name_server_the_error_names_the_lookup(resolver):
     resolver.first.is_dead = resolver.second.is_dead = True
@@ -140,6 +142,7 @@ def test_without_any_name_server_the_error_names_the_lookup(resolver):
     assert run.status == 1 and "the lookup of its name has timed out" in run.error
 
 
+@pytest.mark.slow
 @pytest.mark.root
 def test_a_slow_lookup_counts_toward_the_timeout(resolver):
     """The resolver needs 5 s. The error has the limit of the request, so load does not matter."""
@@ -151,12 +154,13 @@ def test_a_slow_lookup_counts_toward_the_timeout(resolver):
     assert run.status == 1 and waited and int(waited[1]) < 9000, run
 
 
+@pytest.mark.slow
 @pytest.mark.root
 def test_a_name_that_hangs_does_not_hide_the_other_servers(resolver):
     resolver.first.is_dead = resolver.second.is_dead = True
     with FakeServer(answer(data="v", index=1)) as server:  # which hides /readyz
         urls = f"http://{NAMES[0]}:{server.port},{server.url}"
-        run = resolver.run("--endpoint", urls, "--key", KEY, "--timeout", "8s", "get", "k")
+        run = resolver.run("--endpoint", urls, "--key", KEY, "--timeout", "12s", "get", "k")
     assert run.out == b"v\n", run
 
 

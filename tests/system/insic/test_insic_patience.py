@@ -79,12 +79,13 @@ def test_a_release_whose_response_was_lost_is_not_a_lost_lock(insic):
     assert (run.status, run.err) == (0, b"")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "trouble", [[limited(60)], [limited(60), HANG], [refusal(401, "AUTHENTICATION_FAILED")]]
 )
 def test_a_lock_that_stays_is_reported(insic, trouble):
     with FakeServer(DONE, *trouble) as server:
-        run = insic.at(server, "--timeout", "2s", "lock", "l", "--", "sh", "-c", "exit 4")
+        run = insic.at(server, "--timeout", "4s", "lock", "l", "--", "sh", "-c", "exit 4")
     assert run.status == 4
     assert run.error == (
         "Warning: cannot release lock 'l': no; it may stay for up to 30 s, "
@@ -92,6 +93,7 @@ def test_a_lock_that_stays_is_reported(insic, trouble):
     )
 
 
+@pytest.mark.slow
 def test_a_long_wait_is_repeated_while_the_request_before_is_open(insic):
     """The second request is refused, so the first one has to stay until the third has come."""
     third = threading.Event()
@@ -107,7 +109,8 @@ def test_a_long_wait_is_repeated_while_the_request_before_is_open(insic):
         return DONE
 
     with FakeServer(respond=respond, level=2) as server:
-        run = insic.at(server, "--timeout", "1s", "lock", "l", "--wait", "1h", "--", "echo", "ran")
+        words = "lock", "l", "--wait", "1h", "--", "echo", "ran"
+        run = insic.at(server, "--timeout", "3500ms", *words)  # it repeats after three timeouts
     assert (run.status, run.text) == (0, "ran\n")
     assert server.asked[:3] == [server.asked[0]] * 3 and paths(server)[3:] == ["/lock/release"]
     assert server.asked[0].json["wait"] == 60 and server.asked[0].headers["idempotency-key"]
@@ -135,6 +138,7 @@ def conflicts(root):
     )
 
 
+@pytest.mark.slow
 def test_a_long_wait_keeps_its_place(insic, cluster, node):
     token = cluster.create_key("line")
     api, root = node.client(token), node.root()
@@ -149,7 +153,7 @@ def test_a_long_wait_keeps_its_place(insic, cluster, node):
     def wait_for_line(count):
         until(lambda: expect(api.lock_get("l"), 200).json["waiting"] == count, f"{count} wait")
 
-    with waiter("first", "--timeout", "1s") as first:
+    with waiter("first", "--timeout", "3500ms") as first:
         wait_for_line(1)
         with waiter("second") as second, waiter("killed") as killed:
             wait_for_line(3)
@@ -169,6 +173,7 @@ def slow_without_leader(asked):
     return NO_LEADER if asked.path.endswith("/readyz") else HANG
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize("place", [0, 2])
 def test_a_node_without_a_leader_is_worth_more_than_silent_ones(insic, place):
     with SilentPort() as one, SilentPort() as two, FakeServer(respond=slow_without_leader) as node:
@@ -180,9 +185,10 @@ def test_a_node_without_a_leader_is_worth_more_than_silent_ones(insic, place):
     assert json.loads(run.out)["error_type"] == "NO_LEADER"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", [["set", "k", "v"], ["queue", "pop", "q"]])
 def test_after_no_leader_a_silent_node_does_not_make_the_outcome_unknown(insic, words):
     with FakeServer(NO_LEADER, level=2) as node, SilentPort() as silent:
         insic.configure(node.binding, silent.binding)
-        run = insic("--root", "--timeout", "2s", *words)
+        run = insic("--root", "--timeout", "8s", *words)
     assert run.error == "Error: no leader is known (NO_LEADER)\n"

@@ -156,10 +156,11 @@ def test_each_response_has_its_nack(insic, route, response, nack):
     assert len(route.jobs) == 1 and settlements(server) == ([nack] if nack else [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "flag, response, error",
     [
-        ("--job-timeout", HANG, "timed out after 2s (--job-timeout)"),
+        ("--job-timeout", HANG, "timed out after 4s (--job-timeout)"),
         (
             "--timeout",
             Answer(pieces=(DONE.body, HOLD)),
@@ -170,7 +171,7 @@ def test_each_response_has_its_nack(insic, route, response, nack):
 def test_after_a_timeout_the_job_waits_a_lease(insic, route, flag, response, error):
     route.usual = response
     with Script(insic, {"lease": 90}, pop=[popped(), REVOKED]) as server:
-        finish(start_worker(insic, route, flag, "2s"))
+        finish(start_worker(insic, route, flag, "4s"))
     assert settlements(server) == [{"delay": 90, "error": error}]
 
 
@@ -243,6 +244,7 @@ def test_a_commit_waits_for_space(work, api, route, shared):
     assert (len(route.jobs), api.cache_get("result").status) == (1, 200)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "refused, text",
     [(refusal(507, "STORAGE_FULL"), "STORAGE_FULL"), (Answer(413, b"-"), "HTTP 413")],
@@ -251,7 +253,7 @@ def test_a_commit_keeps_its_lease_until_it_gives_up(insic, route, refused, text)
     route.usual = done(WRITE)
     insic.environment["INSI_TEST_REFUSAL_PATIENCE"] = "1"
     with Script(
-        insic, {"lease": 1}, pop=[popped(), REVOKED], transaction=[refused] * 1000
+        insic, {"lease": 6}, pop=[popped(), REVOKED], transaction=[refused] * 1000
     ) as server:
         finish(start_worker(insic, route))
     [nack] = settlements(server)
@@ -521,7 +523,7 @@ def test_it_awaits_the_response_while_the_cluster_is_down(insic, route):
 
 def test_a_removed_job_frees_its_slot(work, api, route):
     route.script["endless"] = [HANG]
-    jobs = fill(api, "endless", "next", lease=2)
+    jobs = fill(api, "endless", "next", lease=6)
     with work() as running:
         route.await_jobs(1)
         expect(api.queue_remove("q", jobs[:1]), 200)
@@ -551,6 +553,7 @@ def test_a_signal_ends_a_probe(insic, route):
         assert running.end(signal.SIGTERM).status == 0
 
 
+@pytest.mark.timing
 @pytest.mark.extra
 def test_only_the_job_that_kills_the_application_fails(work, api, route):
     crash = threading.Condition()

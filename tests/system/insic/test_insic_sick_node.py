@@ -202,6 +202,7 @@ def test_a_call_stays(insic, serve, line, own):
     assert (len(slow.asked), other.asked) == (1, [])
 
 
+@pytest.mark.slow
 def test_the_slots_of_a_worker_share_their_probes_and_all_move(insic, serve):
     first, second = serve(Node(READY, HANG), Node(NO_LEADER, HANG))
     began = time.monotonic()
@@ -228,9 +229,9 @@ def test_an_endpoint_that_refuses_is_left(insic, serve, status):
     "replies, error",
     [
         ([DENIED, DENIED, NO_LEADER], "AUTHENTICATION_FAILED"),
-        ([NO_LEADER, NO_LEADER, DENIED], "NO_LEADER"),
+        pytest.param([NO_LEADER, NO_LEADER, DENIED], "NO_LEADER", marks=pytest.mark.slow),
         ([DENIED, Answer(404, b"a page")], "AUTHENTICATION_FAILED"),
-        ([DROP, Answer(404, b"a page")], "OUTCOME_UNKNOWN"),
+        pytest.param([DROP, Answer(404, b"a page")], "OUTCOME_UNKNOWN", marks=pytest.mark.slow),
     ],
 )
 def test_the_most_telling_refusal_is_reported(insic, serve, replies, error):

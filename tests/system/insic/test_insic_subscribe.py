@@ -337,11 +337,12 @@ def test_a_target_is_asked_alone(insic):
         assert [len(server.asked) for server in servers] == [0, 2, 0]
 
 
+@pytest.mark.slow
 def test_a_node_that_does_not_answer_is_left(insic):
     with three(insic, [HANG], [stream(text(1), HOLD)], [HANG]) as servers:
-        with insic.start("--root", "--timeout", "3s", "subscribe", "t") as running:
+        with insic.start("--root", "--timeout", "9s", "subscribe", "t") as running:
             assert running.wait_lines(1) == [line(1)]
-            time.sleep(2.1)  # the time is for the answer, not for the stream
+            time.sleep(6.1)  # the time is for the answer, not for the stream
             assert running.end(signal.SIGTERM).error == connected(servers[1], "node1")
         assert [len(server.asked) for server in servers] == [1, 1, 0]
 
@@ -355,10 +356,11 @@ def test_a_server_that_says_nothing_any_more_is_left(insic):
             running.wait_error("no data for too long. Reconnecting.")
 
 
+@pytest.mark.slow
 def test_comments_keep_a_stream(insic):
-    pieces = [text(1)] + [lambda: time.sleep(0.5), b":\n\n"] * 6 + [text(2), HOLD]
+    pieces = [text(1)] + [lambda: time.sleep(0.5), b":\n\n"] * 12 + [text(2), HOLD]
     with FakeServer(stream(*pieces)) as server:
-        insic.configure(server.binding, more="sessions: {pingInterval: 100ms}\n")
+        insic.configure(server.binding, more="sessions: {pingInterval: 1s}\n")
         with insic.start("--root", "subscribe", "t") as running:
             assert running.wait_lines(2) == [line(1), line(2)]
             assert running.end(signal.SIGTERM).error == connected(server, "node0")

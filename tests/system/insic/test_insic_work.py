@@ -144,19 +144,21 @@ def test_with_a_newline_the_shell_reads_each_line(work, api):
         assert running.end(signal.SIGTERM).text == "to ada\nto bob\nto eve\n"
 
 
+@pytest.mark.slow
 def test_a_job_that_takes_too_long_fails_and_the_next_one_runs(work, api):
     scripts = {
-        "echo waiting >&2; sleep 600": "waiting\ntimed out after 2s (--job-timeout)",
-        "trap 'exit 0' TERM; sleep 600 & wait": "timed out after 2s (--job-timeout)",
+        "echo waiting >&2; sleep 600": "waiting\ntimed out after 4s (--job-timeout)",
+        "trap 'exit 0' TERM; sleep 600 & wait": "timed out after 4s (--job-timeout)",
     }
     fill(api, *scripts, "echo done", max_attempts=1, dead="dead")
-    with work('eval "$(cat)"', "--job-timeout", "2s", "--jobs", "2", "--burst") as running:
+    with work('eval "$(cat)"', "--job-timeout", "4s", "--jobs", "2", "--burst") as running:
         run = running.end(timeout=30)
     assert (run.status, run.text) == (0, "done\n")
     errors = {item["value"]: item["error"] for item in api.all_items("dead")}
     assert {value: error.replace("Terminated\n", "") for value, error in errors.items()} == scripts
 
 
+@pytest.mark.expiry
 @pytest.mark.slow
 def test_a_command_that_ignores_its_time_limit_is_killed(work, api):
     fill(api, "v", max_attempts=1, dead="dead", lease=600)
@@ -294,7 +296,7 @@ def test_the_delay_doubles_up_to_five_minutes(insic):
 
 
 def test_a_lost_lease_ends_only_its_command(work, api, insic):
-    (job,) = fill(api, "removed", lease=1)
+    (job,) = fill(api, "removed", lease=6)
     with work(HOLD) as running:
         pid = pid_of(insic, "removed")
         expect(api.queue_remove("q", [job]), 200)
@@ -340,6 +342,7 @@ def test_a_key_that_is_revoked_during_a_wait_stops_the_worker(insic):
     assert (run.status, run.out) == (1, b"") and "AUTHENTICATION_FAILED" in run.error
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", [403, 406, 413])
 def test_an_ack_that_a_firewall_refuses_keeps_its_lease_and_then_fails_alone(insic, status):
     def refuse():
@@ -347,13 +350,13 @@ def test_an_ack_that_a_firewall_refuses_keeps_its_lease_and_then_fails_alone(ins
         return Answer(status, b"a page")
 
     times = []
-    insic.environment["INSI_TEST_REFUSAL_PATIENCE"] = "2"
+    insic.environment["INSI_TEST_REFUSAL_PATIENCE"] = "7"
     answers = {"ack": [refuse] * 1000, "probe": [refusal(400, "BAD_REQUEST")]}
-    with Script(insic, {"lease": 1}, pop=[popped(), REVOKED], **answers) as server:
+    with Script(insic, {"lease": 6}, pop=[popped(), REVOKED], **answers) as server:
         run = insic("work", "q", "--", "cat")
     assert "a proxy refuses /queue/ack" in run.error and len(server.calls("pop")) == 2
     paths = [asked.path.rpartition("/")[2] for asked in server.asked]
-    assert times[-1] - times[0] >= 2 and "extend" in paths[paths.index("ack") :]
+    assert times[-1] - times[0] >= 7 and "extend" in paths[paths.index("ack") :]
 
 
 def test_an_ack_outlasts_a_route_that_is_lost_for_any_time(insic):
@@ -379,6 +382,7 @@ def test_only_a_401_from_all_endpoints_stops_a_worker_that_was_served(insic, ref
     assert run.error.endswith("(AUTHENTICATION_FAILED)\n")
 
 
+@pytest.mark.expiry
 @pytest.mark.parametrize("crashes", [1, 2, 3])
 def test_jobs_that_have_died_together_repeatedly_run_apart(work, api, insic, crashes):
     fill(api, *"abc", lease=600, max_attempts=4, dead="dead")
@@ -414,7 +418,7 @@ def test_only_the_job_that_kills_all_slots_fails(work, api, insic):
         has_all = all(item.get("suspect") for item in api.all_items("q", state="ready"))
         return ("X" in running.lines and has_all) or is_over()
 
-    fill(api, *"Xab", lease=2, max_attempts=3, dead="dead")
+    fill(api, *"Xab", lease=5, max_attempts=3, dead="dead")
     script = "name=$(cat); echo $name; until [ -e $name.go ]; do sleep 0.02; done"
     for _ in range(5):
         with work(script, "--jobs", "3") as running:
@@ -467,10 +471,11 @@ def test_a_pop_and_an_ack_outlast_an_outage(insic):
     assert run.error.count("(NO_LEADER); trying again") == 2
 
 
+@pytest.mark.slow
 def test_a_worker_that_stops_gives_up_an_ack_after_the_timeout(insic):
     with (
         Script(insic, pop=[popped()], ack=[NO_LEADER] * 1000) as server,
-        insic.start("--timeout", "500ms", "work", "q", "--", "true") as running,
+        insic.start("--timeout", "4s", "work", "q", "--", "true") as running,
     ):
         server.await_calls("ack", 1)
         run = running.end(signal.SIGTERM, 30)

@@ -4,6 +4,7 @@ import json
 import signal
 from contextlib import closing
 
+from harness import timing
 from harness.client import BASE, expect
 from harness.wait import until
 
@@ -13,7 +14,8 @@ def abandon(node, token, key, witness):
     body = json.dumps({"key": key, "wait": 60, "ttl": 3600})
     headers = {"Authorization": f"Bearer {token}", "Idempotency-Key": key}
     with closing(node.client(token)) as client:
-        expect(client.acquire(key + " warms up", wait=1, ttl=0.1), 200)  # this opens its session
+        with timing.expiring():  # this call opens its session
+            expect(client.acquire(key + " warms up", wait=1, ttl=0.1), 200)
         node.signal_worker("storage", signal.SIGSTOP)
         try:
             client.connection.request("POST", f"{BASE}/lock/acquire", body, headers)

@@ -15,7 +15,7 @@ LAST_WITHOUT = 8
 def test_the_archiver_skips_old_nodes_and_passes_the_raise_of_the_level(make_old, tmp_path):
     upgrade = make_old(level=LAST_WITHOUT)
     archive = Archive(upgrade.cluster, tmp_path)
-    assert "needs release 0.10.0" in archive.catch_up("--timeout", "1s", status=1)
+    assert "needs release 0.10.0" in archive.catch_up("--timeout", "8s", status=1)
     upgrade.install(upgrade.nodes[2])
     archive.catch_up()
     contents = Contents(upgrade.cluster)

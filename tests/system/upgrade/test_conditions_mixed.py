@@ -2,6 +2,8 @@
 
 from contextlib import closing
 
+import pytest
+
 from harness.client import NO_JOB, expect
 from harness.wait import until
 
@@ -26,6 +28,7 @@ OF_LEVEL_3 = [
 ]
 
 
+@pytest.mark.expiry
 def test_level_2_holds_or_refuses_each_condition(make_old):
     upgrade = make_old(new=1, level=2)
     with closing(upgrade.nodes[0].client(upgrade.cluster.create_key("conditions"))) as client:

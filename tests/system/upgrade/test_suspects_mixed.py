@@ -4,6 +4,7 @@ holds and times when the cluster gets the rules of level 8."""
 import time
 from contextlib import closing
 
+import pytest
 from upgrading import RELEASES, expect_stop, outrun
 
 from harness.calls import STRICT
@@ -21,6 +22,7 @@ def crash(client):
     return [(item["value"], item.get("suspect", False)) for item in items]
 
 
+@pytest.mark.expiry
 def test_node_by_node_and_back(make_old):
     upgrade = make_old(level=6, raft={"snapshotLogSize": "64KiB"})
     cluster, (first, second, last) = upgrade.cluster, upgrade.nodes
@@ -85,6 +87,7 @@ def test_node_by_node_and_back(make_old):
     cluster.wait_equal()
 
 
+@pytest.mark.expiry
 def test_suspects_holds_and_expiring_jobs_of_level_7_survive_the_raise(make_old):
     upgrade = make_old(level=7)
     cluster, (first, second, last) = upgrade.cluster, upgrade.nodes
