@@ -49,7 +49,7 @@ lint-clients:
 conformance: all programs-clients $(if $(SHORT),,$(if $(wildcard $(RELEASE_BUILDS)),old-shops))
 	$(Q)$(CHOSEN_PROGRAMS) $(if $(JOBS),INSI_TEST_JOBS=$(JOBS)) \
 	    $(RELEASE_FOLDERS) $(SUITE) pytest $@ \
-	    $(call PARALLEL,8) $(if $(SHORT),-m 'not long') tests/clients/conformance $(PYTEST_ARGS)
+	    $(call PARALLEL,10) $(if $(SHORT),-m 'not long') tests/clients/conformance $(PYTEST_ARGS)
 
 ## make test-guide    the examples that the guide shows in three languages (DRIVERS=, PYTEST_ARGS=)
 # In one process, so that each language is compiled once.

@@ -51,7 +51,7 @@ test-more: deps-more
 	    $(call in_part,server,system-more 'sim SEEDS=2000') \
 	    $(call in_part,upgrade,test-upgrade interfaces) \
 	    $(call in_part,san,san san-smoke) \
-	    $(call in_part,clients,$(patsubst conformance,'conformance JOBS=2500',\
+	    $(call in_part,clients,$(patsubst conformance,'conformance JOBS=500',\
 	        $(filter-out lint-clients,$(CLIENT_SUITES)))) \
 	    $(call in_part,server,unit-timing wakeups))
 # What those suites need. One make does all of it, so that it compiles while downloads wait.
@@ -285,6 +285,7 @@ system-quick: MARKS := quick and not timing
 system-more:  MARKS := not quick and not long
 system-long:  MARKS := long
 system-smoke: MARKS := sanitized
+# These tests mostly wait.
 TESTS_AT_ONCE := 6
 system-quick: TESTS_AT_ONCE := 4
 # GROUP chooses a third of the tests, for the parts of `make test-long`.

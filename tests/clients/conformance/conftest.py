@@ -14,7 +14,8 @@ from .driver import INSIC, NAMES, Driver
 from .proxy import Proxy
 
 NO_ELECTIONS = {"electionTimeout": "3s"}  # when a busy machine holds up the leader
-OWN_IN_ASYNCIO = {"test_calls", "test_streams", "test_order"}
+LIKE = {"asyncio": "python", "eventlet": "gevent"}
+OWN_IN_ASYNCIO = {"test_calls", "test_connecting", "test_pipelines", "test_streams"}
 
 
 def driver_of(test):
@@ -25,15 +26,20 @@ def is_wanted(test):
     return driver_of(test) != INSIC or test.get_closest_marker("also_insic")
 
 
+def repeats_another_driver(test, cases):
+    """Python's drivers share most of the library's code. So the gate leaves out asyncio where a
+    test has a case with threads, and eventlet where it has one with gevent."""
+    driver = driver_of(test)
+    if driver == "asyncio" and test.path.stem in OWN_IN_ASYNCIO:
+        return False
+    return driver in LIKE and (test.function, LIKE[driver]) in cases
+
+
 def pytest_collection_modifyitems(items):
-    """Python's drivers share most of the library's code. So asyncio repeats the tests of threads
-    only in the long run, except in the files whose subject it implements by itself."""
     items[:] = filter(is_wanted, items)
-    with_threads = {test.function for test in items if driver_of(test) == "python"}
+    cases = {(test.function, driver_of(test)) for test in items}
     for test in items:
-        is_repeated = test.function in with_threads and test.path.stem not in OWN_IN_ASYNCIO
-        if driver_of(test) == "asyncio" and is_repeated and not test.get_closest_marker("long"):
-            test.add_marker("extra")
+        if repeats_another_driver(test, cases):
             test.add_marker("long")
 
 

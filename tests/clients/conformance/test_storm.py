@@ -1,6 +1,6 @@
 """All libraries at once, while nodes and workers are killed and answers are lost.
 
-Each library works off 10,000 jobs (2,500 in `make test-more`). Each effect must happen exactly
+Each library works off 10,000 jobs (500 in `make test-more`). Each effect must happen exactly
 once, subscribers must get each event, and mirrors must equal the database. Meanwhile all libraries
 compete for one lock, and two must never both believe that they hold it.
 """

@@ -195,6 +195,7 @@ def test_a_revoked_key_ends_its_downloads(shared, tenant):
         download.answer()
 
 
+@pytest.mark.extra
 def test_downloads_over_http_2(make_cluster, tmp_path):
     tls = Authority(tmp_path / "ca").sign()
     cluster = make_cluster(tls=tls).start()

@@ -115,6 +115,7 @@ def test_a_full_page_cache_stops_nobody(small):
         )
 
 
+@pytest.mark.extra
 def test_a_node_warns_when_unevictable_entries_take_half_of_the_cache(small):
     node = small.nodes[0]
     with closing(small.tenant("site")) as site, closing(node.root()) as root:

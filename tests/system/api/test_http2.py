@@ -454,6 +454,7 @@ def test_a_stream_may_be_reset_while_its_calls_start(peer, client):
     peer.expect_unharmed()
 
 
+@pytest.mark.extra
 def test_unread_responses_have_a_bound_that_spares_other_scopes(make_cluster, tmp_path):
     tls = Authority(tmp_path / "ca").sign()
     cluster = make_cluster(tls=tls, gateway={"processes": 1}, limits={"maxValue": "4MiB"}).start()

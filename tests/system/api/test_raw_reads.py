@@ -76,6 +76,7 @@ def test_only_a_strict_request_is_refused_where_raw_has_no_effect(api: Client, s
     assert api.call("GET", f"{path}?key=k&raw=false", None, STRICT).data == "v"
 
 
+@pytest.mark.extra
 def test_a_large_value_is_that_of_one_write(make_cluster) -> None:
     node = make_cluster(limits=PATIENT | {"maxValue": "8MiB"}).start().nodes[0]
     values = [bytes([number]) * (8 << 20) for number in range(6)]

@@ -359,6 +359,7 @@ def test_the_body_and_the_data_that_is_read_are_bounded(api):
     expect(api.get("a"), 404)
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("path", ["/get", "/cache/get", "/queue/peek"])
 def test_large_reads_that_are_under_way_together_are_bounded(make_cluster, path):
     node = make_cluster(limits={"requestTimeout": "20s"}).start().nodes[0]

@@ -5,6 +5,8 @@ import re
 from contextlib import closing
 from pathlib import Path
 
+import pytest
+
 from harness.certificates import Authority
 from harness.client import expect
 from harness.load import SteadyWrites
@@ -13,6 +15,7 @@ from harness.rescue import HISTORY, UNDO, moment, run_undo, wait_history
 from harness.restoring import back_up
 
 
+@pytest.mark.extra
 def test_each_mistake_is_undone_while_clients_write(make_cluster, tmp_path):
     authority = Authority(str(tmp_path / "ca"))
     cluster = make_cluster(3, tls=authority.sign(), serverMustUseTLS=True, **HISTORY).start()

@@ -192,6 +192,7 @@ def end_one(end, node, token):
     until(has_ended, "there is room for the session", pause=0.02)
 
 
+@pytest.mark.extra
 def test_each_kind_of_end_gives_its_place_back(make_cluster):
     """All at once, as often as there are places, while one session stays."""
     # A pause of the test must not cost the session that stays its pong.

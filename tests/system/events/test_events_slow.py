@@ -209,6 +209,7 @@ def test_who_reads_slowly_misses_nothing_when_the_worker_dies_meanwhile(slow_clu
         assert got == indexes + sorted(index for one in more for index in one.result())
 
 
+@pytest.mark.extra
 def test_fifty_who_come_back_at_once_get_everything_while_the_worker_dies(make_cluster):
     """They read what is retained together, each from where it was, while others publish."""
     cluster = make_cluster(sessions={"sendBuffer": str(BUFFER)}).start()

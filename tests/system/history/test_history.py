@@ -38,6 +38,7 @@ def check_opens(cluster, node, before):
         assert rescue.prepare_committed(target.nodes[0], node.data, before) is None
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("place", ["history_file_removed", "history_trim_begun"])
 @pytest.mark.varied
 def test_it_is_trimmed_to_its_size_although_raft_is_killed_meanwhile(make_cluster, place):

@@ -156,6 +156,7 @@ def test_only_an_abandoned_folder_is_removed_by_others(mistake):
     assert not mistake.folder.exists()
 
 
+@pytest.mark.extra
 def test_a_second_try_needs_until_now(mistake):
     index_of(mistake.root.set("k", "wrong"))
     late = index_of(mistake.root.set("k", "wrong again"))
@@ -181,6 +182,7 @@ def test_a_source_that_has_stopped_cannot_place_a_later_time(mistake, tmp_path):
     assert run.status == 1 and "but the cluster has reached" in run.error
 
 
+@pytest.mark.extra
 def test_again_brings_jobs_of_a_second_loss_once(mistake):
     root = mistake.root
     index_of(root.queue_new("q"))
@@ -308,6 +310,7 @@ def test_a_disk_without_a_node_refuses_only_what_cannot_fit(mistake, make_cluste
         assert rescue.prepare(target.nodes[0], mistake.node.data, before) is None
 
 
+@pytest.mark.extra
 @pytest.mark.root
 def test_the_temporary_node_never_takes_the_space_of_production(make_cluster, disk_of, insic):
     cluster = make_cluster(**rescue.HISTORY)

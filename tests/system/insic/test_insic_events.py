@@ -270,6 +270,7 @@ def test_what_is_no_longer_kept_is_told(make_cluster, nodes):
     assert gap.startswith("Gap: events with index 1 to ") and gap.endswith(" are no longer retained")
 
 
+@pytest.mark.extra
 def test_who_reads_slowly_gets_everything_later(make_cluster, nodes):
     """The server gives up on insic, which cannot print; it goes on where it was."""
     cluster = make_cluster(sessions={"sendBuffer": "64KiB"}, events={"retention": "256MiB"}).start()

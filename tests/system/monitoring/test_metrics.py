@@ -6,6 +6,8 @@ import re
 import signal
 import time
 
+import pytest
+
 from harness import binaries, metrics
 from harness.certificates import Authority
 from harness.client import Client, expect
@@ -75,6 +77,7 @@ def test_counters_survive_every_worker(cluster, node):
     root.close()
 
 
+@pytest.mark.extra
 def test_a_cluster_shows_peers_commits_and_backups(make_cluster):
     cluster = make_cluster(3, raft={"electionTimeout": "3s"}).start()  # a slow fsync deposes nobody
     cluster.wait_voters()

@@ -60,6 +60,7 @@ def test_rules(command):
     promtool(*command)
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("name", ["alerts", "backups", "damage", "queues", "rates"])
 def test_each_case_fires_once_for_each_cluster(name, tmp_path):
     """The clusters are twins, down to the names of their nodes, and differ in one label each."""
@@ -89,6 +90,7 @@ def test_no_expression_combines_the_series_of_two_clusters():
             assert {"job", *CLUSTER_LABELS} <= set(labels.split(", ")), query
 
 
+@pytest.mark.extra
 def test_dashboard_and_alerts_find_their_metrics(make_cluster, tmp_path):
     """Every query of the dashboard has a result for each cluster, and every metric of an alert
     exists. Prometheus scrapes the same nodes as two clusters."""

@@ -59,6 +59,7 @@ def test_a_move_does_not_wait_for_readers_of_the_old_map(on_tmpfs):
         node.log.wait_for("map_moved_to_disk", process="cacheq")
 
 
+@pytest.mark.extra
 def test_what_is_deleted_during_the_wait_for_readers_is_compacted_too(make_cluster):
     node = make_cluster(1).start().nodes[0]
     path = f"{maps.folder(node, 'cacheq')}/volatile.mdb"

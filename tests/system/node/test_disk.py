@@ -38,6 +38,7 @@ def small(make_cluster, disk_of, storage):
     return cluster, cluster.nodes[0], disk
 
 
+@pytest.mark.extra
 def test_writes_are_refused_before_the_disk_is_full_and_deleting_keys_makes_room(small):
     """The database itself fills the disk. Snapshots of what is left are smaller."""
     cluster, node, disk = small
@@ -189,6 +190,7 @@ def fill_up(client, count):
     return count
 
 
+@pytest.mark.extra
 def test_deletes_go_on_for_as_long_as_it_takes(small):
     """Each is an entry of the log, which has little room to grow beside somebody else's data."""
     cluster, node, disk = small
@@ -210,6 +212,7 @@ def test_deletes_go_on_for_as_long_as_it_takes(small):
 # ---- a volume that promises more than its pool has
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("how", ["stopped", "killed", "running"])
 def test_a_page_that_the_disk_did_not_take_is_never_read_back(make_cluster, disk_of, how):
     """The log's files are there in advance and go on; the map's new pages find no room, which the

@@ -7,6 +7,8 @@ import statistics
 from contextlib import closing
 from pathlib import Path
 
+import pytest
+
 from harness import processes
 from harness.client import expect
 from harness.node import Node
@@ -38,6 +40,7 @@ def test_a_small_write_counts_as_one_small_folio(make_cluster) -> None:
         assert statistics.median(cost("v") for _ in range(21)) <= FOLIO_BYTES
 
 
+@pytest.mark.extra
 def test_a_snapshot_writes_its_pages_once(make_cluster) -> None:
     """Pages that change after their writeback pile up until the last sync, and stall the log."""
     node = make_cluster().start().nodes[0]

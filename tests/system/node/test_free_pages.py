@@ -52,6 +52,7 @@ def test_a_few_free_pages_are_not_written_each_second(make_cluster):
     assert node.log.lacks("map_compacted")
 
 
+@pytest.mark.extra
 def test_many_are_compacted_but_not_with_space_that_writes_need(make_cluster, disk_of):
     cluster = make_cluster(storage=maps.NEVER_IN_MEMORY, **SETTINGS)
     disk = disk_of(cluster, lambda disk: disk.tmpfs(600))  # the copy itself would fit
@@ -68,6 +69,7 @@ def test_many_are_compacted_but_not_with_space_that_writes_need(make_cluster, di
         assert expect(root.get("new/99"), 200).data == PAGE
 
 
+@pytest.mark.extra
 def test_scattered_ones_are_compacted_when_large_values_search_them(make_cluster):
     node = make_cluster(**SETTINGS).start().nodes[0]
     with closing(node.root()) as root:

@@ -473,6 +473,7 @@ class Hostile:
         self.chance.choice(calls)()
 
 
+@pytest.mark.extra
 @pytest.mark.expiry
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(

@@ -50,6 +50,7 @@ def check_serves(client):
     expect(client.call("GET", "/readyz"), 200)
 
 
+@pytest.mark.extra
 @pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.parametrize(("mib", "seconds"), [(128, 12), (256, 12), (512, 12), (512, 2)])
@@ -70,6 +71,7 @@ def test_a_node_serves_with_less_memory_than_configured(in_memory, mib, seconds)
     client.close()
 
 
+@pytest.mark.extra
 @pytest.mark.skipif(binaries.sanitized(), reason="sanitized programs alone exceed the low limit")
 def test_a_limit_that_is_lowered_is_kept(in_memory):
     """Another container of the pod needs the memory, or an operator takes it."""

@@ -97,6 +97,7 @@ def test_the_map_outlives_an_emptied_tmpfs(cluster, node):
     check(node, range(3))
 
 
+@pytest.mark.extra
 def test_the_map_follows_its_size_and_the_setting(make_cluster):
     cluster = make_cluster(storage={"maxMemory": "32MiB"}, limits=PATIENT, **SMALL)
     node = cluster.start(environment=SOON).nodes[0]
@@ -132,6 +133,7 @@ def test_a_larger_setting_brings_the_map_back(make_cluster, setting):
     check(node, range(8))
 
 
+@pytest.mark.extra
 def test_fast_writers_do_not_take_the_map_beyond_its_bound(make_cluster):
     """A snapshot is made meanwhile, and a node that loads it keeps the bound, too."""
     options = {"limits": PATIENT, "raft": {"snapshotLogSize": "8MiB"}}
@@ -168,6 +170,7 @@ def test_an_idle_map_makes_way_before_the_others_have_to(on_tmpfs):
     check(node, range(6))
 
 
+@pytest.mark.extra
 @pytest.mark.varied
 @pytest.mark.parametrize(("storage", "status"), [(maps.NEVER_IN_MEMORY, 200), ({}, 507)])
 def test_the_disk_keeps_space_for_a_map_in_memory(make_cluster, disk_of, storage, status):
@@ -186,6 +189,7 @@ def test_the_disk_keeps_space_for_a_map_in_memory(make_cluster, disk_of, storage
     expect(answers[-1], status)
 
 
+@pytest.mark.extra
 def test_a_snapshot_makes_way_for_a_map_that_must_leave(make_cluster, tmp_path):
     held = tmp_path / "held"
     cluster = make_cluster(storage={"maxMemory": "32MiB"}, limits=PATIENT, **SMALL)

@@ -107,6 +107,7 @@ def test_a_snapshot_replaces_what_leaves_no_room_for_it(on_tmpfs):
     cluster.wait_equal()
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("sizes", [[150], pytest.param([500, 150, 500], marks=pytest.mark.long)])
 def test_large_values_are_stored_up_to_the_limit_of_the_cache(on_tmpfs, sizes):
     """The tmpfs has no space for the pieces of one and for the value itself."""
@@ -208,6 +209,7 @@ def test_a_large_event_that_does_not_fit_goes_to_the_disk(on_tmpfs):
     client.close()
 
 
+@pytest.mark.extra
 def test_results_of_transactions_do_not_overfill_the_tmpfs(on_tmpfs):
     cluster, _ = on_tmpfs([64])
     node, client = cluster.nodes[0], cluster.tenant("tenant")
@@ -232,6 +234,7 @@ def test_results_of_transactions_do_not_overfill_the_tmpfs(on_tmpfs):
     client.close()
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("size", [1000, pytest.param(200, marks=pytest.mark.extra)])
 def test_a_full_cache_and_a_full_share_of_runs_fit_a_container(on_tmpfs, size):
     cluster, _ = on_tmpfs([TMPFS_MIB])

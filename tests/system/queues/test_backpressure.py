@@ -55,6 +55,7 @@ def test_only_the_writes_of_consumers_pass(make_cluster, bound):
         assert expect(client.post("/queue/move", {"key": "dead"}), 200).json["moved"] == 1
 
 
+@pytest.mark.extra
 def test_a_backlog_whose_jobs_multiply_is_drained_beside_a_producer(make_cluster):
     cluster = make_cluster(3, cache={"maxBytes": "64KiB"}, limits=PATIENT).start()
     busy, small = cluster.create_key("busy"), cluster.create_key("small")

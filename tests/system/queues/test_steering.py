@@ -487,6 +487,7 @@ def test_the_runbook_leads_from_dead_letters_to_their_retry(shared, api, insic):
     assert "failed 1" in runs[0].text and job in runs[-1].text
 
 
+@pytest.mark.extra
 def test_metrics_show_a_bounded_number_of_queues(cluster, node, insic):
     root, odd = node.root(), 'a"\\n\n\r\u2028é' + '"' * 460
     expect(root.queue_new("q", lease=LONG, max_attempts=1, dead=odd), 200)

@@ -103,6 +103,7 @@ def test_the_setting_fills_in_what_the_call_leaves_out(make_cluster):
     assert limits_of(node, second) == {"value_bytes": 7, "subscribers": 0}
 
 
+@pytest.mark.extra
 def test_with_the_templates_limits_a_flood_refuses_nobody_else(make_cluster):
     with open(f"{binaries.SOURCE}/cluster.yaml.example") as file:
         text = re.search(r"^  # newScope:.*\n(  #   .*\n)+", file.read(), re.MULTILINE)[0]

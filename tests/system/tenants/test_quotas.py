@@ -137,6 +137,7 @@ def test_the_use_of_values_equals_a_recount(shared, api):
     assert statuses == {200, 409, 507}
 
 
+@pytest.mark.extra
 def test_parallel_writes_at_all_nodes_stop_at_the_limit(make_cluster):
     cluster = make_cluster(3).start()
     token, first = cluster.create_key("tenant"), cluster.nodes[0]

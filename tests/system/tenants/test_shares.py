@@ -50,6 +50,7 @@ def post(path, token, **body):
     return request("POST", path, token, json.dumps(body).encode())
 
 
+@pytest.mark.extra
 def test_waiters_of_one_scope_stop_nobody_who_need_not_wait_or_has_few(make_cluster):
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard < 2 * WAITERS:
@@ -111,6 +112,7 @@ def rewriting_call(client, kind):
     return {"call": path, "body": body}
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize(
     "kind", ["extend", "nack", "push", "move", "move named", "move back", "transaction"]
 )
