@@ -53,6 +53,7 @@ class Failure:
     test: str
     text: str
     replay: list[str]
+    log: Path
 
     def cause(self) -> str:
         """One line, for the end of a run whose earlier output may be cut."""
@@ -87,7 +88,7 @@ def run_command(command: list[str], log: Path) -> Result:
     status, output = execute(command, log)
     if status == 0:
         return Result(passed=1)
-    return Result(failures=[Failure(f"exit status {status}", output, command)])
+    return Result(failures=[Failure(f"exit status {status}", output, command, log)])
 
 
 def run_criterion(command: list[str], log: Path) -> Result:
@@ -106,14 +107,14 @@ def run_criterion(command: list[str], log: Path) -> Result:
             result.durations[test] = float(took[1])
         if has_failed:
             replay = [command[0], "--filter", test]
-            result.failures.append(Failure(test, f"{remark}\n{text}", replay))
+            result.failures.append(Failure(test, f"{remark}\n{text}", replay, log))
         elif "# SKIP" not in remark:
             result.passed += 1
         elif "test was skipped" not in remark:  # by --filter
             result.skipped[test] = remark.partition("# SKIP")[2].strip()
     alarms = ALARM.findall(output)
     if alarms or (not result.failures and (status != 0 or not (result.passed or result.skipped))):
-        result.failures.append(Failure(alarms[0] if alarms else command[0], output, command))
+        result.failures.append(Failure(alarms[0] if alarms else command[0], output, command, log))
     return result
 
 
@@ -129,7 +130,7 @@ def run_pytest(command: list[str], log: Path) -> Result:
     for path, options in passes.items():
         add_pytest_pass(result, [*command, *options], path)
     if not (result.passed or result.skipped or result.failures):
-        result.failures.append(Failure("no test", log.read_text(errors="replace"), command))
+        result.failures.append(Failure("no test", log.read_text(errors="replace"), command, log))
     return result
 
 
@@ -156,13 +157,13 @@ def add_pytest_pass(result: Result, command: list[str], log: Path) -> None:
         if problems:
             text = "\n".join(part.text or "" for part in reversed(parts))
             replay = [*PYTEST, *(word for word in command if word.startswith("--timeout=")), test]
-            result.failures.append(Failure(test, text, replay))
+            result.failures.append(Failure(test, text, replay, log))
         elif skips:
             result.skipped[test] = skips[0]
         else:
             result.passed += 1
     if status not in (0, NO_TESTS) and (status != 1 or len(result.failures) == earlier_failures):
-        result.failures.append(Failure(f"exit status {status}", output, command))
+        result.failures.append(Failure(f"exit status {status}", output, command, log))
 
 
 RUNNERS = {"command": run_command, "criterion": run_criterion, "pytest": run_pytest}
@@ -212,7 +213,11 @@ def run_suite(folder: Path, kind: str, name: str, arguments: list[str]) -> int:
     for failure in result.failures:
         shown = failure.text.strip().splitlines()[-SHOWN_LINES:]
         lines += [f"---- {name}: {failure.test}", *shown]
-        lines += [f"replay: {shlex.join(['env', *variables, *failure.replay])}", f"log: {log}", ""]
+        lines += [
+            f"replay: {shlex.join(['env', *variables, *failure.replay])}",
+            f"log: {failure.log}",
+            "",
+        ]
     verdict = "FAILED" if result.failures else "ok"
     lines.append(f"{verdict:<7}{name:<22}{seconds:5.0f} s  {describe_counts(*counts)}")
     print("\n".join(lines + [f"{'':7}{note}" for note in notes]), flush=True)

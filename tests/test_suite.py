@@ -59,7 +59,8 @@ def run_planted(folder, kind, name):
 
 
 @pytest.mark.parametrize(("kind", "name"), FAULTS)
-def test_a_fault_fails_the_run_and_names_its_replay(tmp_path, kind, name):
+def test_a_fault_fails_the_run_and_names_its_replay(tmp_path, monkeypatch, kind, name):
+    monkeypatch.setenv("INSI_TEST_TIMING", "only" if name == "slow_once" else "none")
     run = run_planted(tmp_path, kind, name)
     assert run.returncode == 1, run.stdout + run.stderr
     assert any(line.startswith("replay: ") and name in line for line in run.stdout.splitlines())

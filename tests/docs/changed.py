@@ -1,11 +1,11 @@
 #!/usr/bin/python3
-"""Prints the C sources whose code a commit does not have, for the linters.
+"""Prints the C sources whose code differs from a commit, for the linters.
 
     changed.py COMMIT
 
 A file that has only moved, or has other comments or includes, is not new. A header stands for the
-source of its name, or else for the first source that includes it. Other checks of clang-tidy make
-all sources new.
+source of its name, or else for the first source that includes it. If .clang-tidy has changed, this
+prints all sources.
 """
 
 import io

@@ -9,8 +9,8 @@
  * Every ten seconds the window restarts at its least size, to measure the quickest time without a
  * queue.
  */
-#ifndef INSI_BASE_WINDOW_H
-#define INSI_BASE_WINDOW_H
+#ifndef INSI_GATEWAY_WINDOW_H
+#define INSI_GATEWAY_WINDOW_H
 
 #include <stdbool.h>
 #include <stddef.h>

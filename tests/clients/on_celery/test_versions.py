@@ -27,6 +27,7 @@ MOST_OF_OLDEST += " and not after_a_flush"  # its pool then forgets even the tas
 def test_an_older_celery(start, tmp_path, version, tests):
     assert list((OLDER / version).glob(f"celery-{version}.*"))
     files = [f"on_celery/test_{name}.py" for name in ("parts", "workers", "full")]
-    options = ["-q", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/inner", "-m", "not long"]
+    options = ["-q", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/inner"]
+    options += ["-m", "not long or extra"]
     run = start("pytest", *options, "-k", tests, *files, PYTHONPATH=str(OLDER / version))
     assert run.process.wait() == 0, run.log.read_text()

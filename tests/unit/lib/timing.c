@@ -6,14 +6,17 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define TIMING_VARIABLE "INSI_TEST_TIMING"
+
 static bool timing_marks(const struct criterion_test *test)
 {
     return test->data->description != NULL && strcmp(test->data->description, TIMING_MARK) == 0;
 }
 
-bool timing_is_marked(void)
+bool timing_is_crowded(void)
 {
-    return timing_marks(criterion_current_test);
+    const char *choice = getenv(TIMING_VARIABLE);
+    return choice != NULL && strcmp(choice, "none") == 0;
 }
 
 static void timing_choose(struct criterion_suite_set *suite, bool wants_marked)
@@ -29,7 +32,7 @@ static void timing_choose(struct criterion_suite_set *suite, bool wants_marked)
 /* Criterion's --filter disables tests in the same way. */
 ReportHook(PRE_ALL)(struct criterion_test_set *tests)
 {
-    const char *choice = getenv("INSI_TEST_TIMING");
+    const char *choice = getenv(TIMING_VARIABLE);
     struct criterion_suite_set *suite;
     if (choice == NULL)
         return;

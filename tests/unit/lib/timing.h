@@ -14,8 +14,8 @@
 #define TIMING_MARK "timing"
 #define TIMING .description = TIMING_MARK
 
-/* Whether the running test has that mark. */
-bool timing_is_marked(void);
+/* Whether the running test is one of those without that mark, which run side by side. */
+bool timing_is_crowded(void);
 
 /* This process's processor time, which measures work without what other programs take. */
 static inline uint64_t timing_processor_ns(void)
@@ -28,7 +28,7 @@ static inline uint64_t timing_processor_ns(void)
 #define timing_check_below(check, text, duration, bound)                                           \
     do {                                                                                           \
         const uint64_t duration_ = (duration), bound_ = (bound);                                   \
-        cr_assert(timing_is_marked(), "the test lacks the mark TIMING");                           \
+        cr_assert(!timing_is_crowded(), "the test lacks the mark TIMING");                         \
         check(duration_, bound_, "too slow: %s is %llu, not below %llu", text,                     \
               (unsigned long long)duration_, (unsigned long long)bound_);                          \
     } while (0)
