@@ -92,6 +92,7 @@ def test_the_ten_lines_of_the_readme_run_alone(shell, api, tmp_path):
     assert (counter(api, "seats"), api.get("sale:9").data) == (3, "2 seats")
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_the_readme_installs_the_library_and_runs_its_program(shell, api, tmp_path):

@@ -69,6 +69,7 @@ def library_070(tmp_path):
     return str(folder / "dist")
 
 
+@pytest.mark.extra
 def test_its_own_tests_and_those_of_keyv(node_in_memory, library_070):
     run(TOOLS / "vitest", "run", INSI_LIBRARY_070=library_070, **node_in_memory)
 
@@ -210,6 +211,7 @@ def checkout(tmp_path):
     return shutil.copytree(LIBRARY, tmp_path / "insi/clients/js", ignore=ignored)
 
 
+@pytest.mark.extra
 def test_the_tarball_installs_elsewhere_and_runs_the_readme(api, variables, checkout, tmp_path):
     project = tmp_path / "project"
     (checkout / "node_modules").symlink_to(LIBRARY / "node_modules")
@@ -366,7 +368,9 @@ def test_the_adapters_behave_as_those_for_redis(variables, redis):
     compare_with_redis(LIBRARY / "test/beside-redis.js", variables, redis)
 
 
-@pytest.mark.parametrize("rounds", [5, pytest.param(25, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "rounds", [pytest.param(5, marks=pytest.mark.extra), pytest.param(25, marks=pytest.mark.long)]
+)
 def test_socket_io_answers_as_with_redis_under_drawn_faults(variables, redis, rounds):
     command = "node", "test/drawn-faults.js", str(seeds.draw()), str(rounds)
     with ThreadPoolExecutor() as pool:

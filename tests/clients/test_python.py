@@ -34,6 +34,7 @@ def run(shared, token, tmp_path):
     return run
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_djangos_own_tests_pass(run, node_in_memory):
     suite = f"{LIBRARY}/tests/django_suite.py"
@@ -53,6 +54,7 @@ def three(make_cluster):
     return cluster
 
 
+@pytest.mark.extra
 @pytest.mark.skipif(not HAPROXY, reason="needs haproxy")
 def test_the_blocking_client_works_through_haproxy(run, three, front):  # noqa: F811
     endpoint, root = f"http://127.0.0.1:{front.http_port}", three.settings.root_token()
@@ -116,6 +118,7 @@ def test_tls_works_after_a_late_patch_and_beside_a_silent_node(run, make_cluster
     run(PYTHON, "-c", PATCH_LATE, patch, url, tls["ca"], INSI_API_KEY=root)
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("source", ["wheel", "git"])
 def test_it_installs_outside_the_checkout(run, tmp_path, source):
     copy, site = tmp_path / "repository", tmp_path / "site"

@@ -143,6 +143,7 @@ PLANTED = [
 ]
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize(("compare", "files", "before", "after"), PLANTED)
 def test_a_planted_break_is_named(tmp_path, compare, files, before, after):
     folder = Path(*Path(files).parts[:2])

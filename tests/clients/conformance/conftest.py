@@ -15,7 +15,7 @@ from .proxy import Proxy
 
 NO_ELECTIONS = {"electionTimeout": "3s"}  # when a busy machine holds up the leader
 LIKE = {"asyncio": "python", "eventlet": "gevent"}
-OWN_IN_ASYNCIO = {"test_calls", "test_connecting", "test_pipelines", "test_streams"}
+OWN_IN_ASYNCIO = {"test_calls", "test_streams"}
 
 
 def driver_of(test):

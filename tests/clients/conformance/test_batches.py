@@ -232,6 +232,7 @@ def test_no_part_runs_without_its_batch_below_level_10(connect, proxy):
     assert not proxy.seen(is_write)
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.skipif(not {"python", "js", "go"} <= set(NAMES), reason="needs all three languages")

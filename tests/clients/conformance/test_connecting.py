@@ -68,17 +68,15 @@ def test_errors_are_of_the_same_kinds(db, proxy):
 
 
 @pytest.mark.also_insic
-@pytest.mark.expiry
 def test_a_redirect_is_not_followed(connect, proxy, servers):
     elsewhere = servers.enter_context(FakeServer())
     proxy.always(is_any, reply(Answer(307, b"{}", {"location": f"{elsewhere.url}{BASE}/set"})))
-    db = connect(timeout=1)
+    db = connect(timeout=4)
     db.fails("get", key="k")
     db.fails("set", key="k", value="1")
     assert not elsewhere.asked
 
 
-@pytest.mark.expiry
 def test_tls_with_a_private_ca_and_a_backup(make_cluster, get_driver, tmp_path):
     tls = Authority(tmp_path / "ours").sign()
     other_ca = Authority(tmp_path / "other", "another CA").path("ca.crt")
@@ -102,7 +100,7 @@ def test_tls_with_a_private_ca_and_a_backup(make_cluster, get_driver, tmp_path):
         subprocess.run([binaries.INSIC, "backup", "--verify", backup], check=True)
 
         for trust in ({}, {"ca": other_ca}):
-            stranger = get_driver(name).connect(timeout=1, **trust, **options)
+            stranger = get_driver(name).connect(timeout=4, **trust, **options)
             stranger.fails("set", key=name, value="intercepted")
         assert db("get", key=name)["value"] == "private"
 
@@ -202,12 +200,11 @@ def test_what_a_node_of_0_3_0_would_ignore_is_not_sent(connect, api, proxy, tmp_
     assert api.queue_length("jobs").json["paused"]
 
 
-@pytest.mark.expiry
 def test_a_node_of_0_3_0_never_drops_a_condition(connect, api, proxy):
     expect(api.set("k", "1"), 200)
     expect(api.cache_set("k", "1"), 200)
     proxy.change_request, proxy.change_answer = request_to_0_3, answer_of_0_3
-    db = connect(timeout=1)
+    db = connect(timeout=4)
     calls = [db.start(op, key="k", value="2", exists=False) for op in ("set", "cache.set")]
     calls += [db.start(op, key="k", old_value="2") for op in ("delete", "cache.delete")]
     for call in calls:

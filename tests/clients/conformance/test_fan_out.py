@@ -208,6 +208,7 @@ PART = """v=$(cat); while [ -e hold ]; do touch held; sleep 0.05; done
 echo $v >>ran; [ "${v#bad}" = $v ]"""
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.skipif(not {"python", "js", "go"} <= set(NAMES), reason="needs all three languages")

@@ -64,6 +64,7 @@ def test_no_job_waits_for_one_whose_result_is_refused(db, proxy, api):
     assert jobs("queue.result", id=refused, wait=PATIENCE) == {"value": SCRIPT}
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_an_ack_that_a_firewall_always_refuses_fails_its_attempt(hasty, proxy):
     proxy.always(has("/queue/ack"), reply(page(403)))
@@ -84,6 +85,7 @@ def test_a_result_is_given_up_behind_a_proxy_that_passes_only_what_workers_call(
     assert reading.counter(api, "effects") == 1
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_refusal_of_all_writes_may_last_for_any_time(hasty, proxy, api):
     jobs = hasty.open("queue", name="jobs", lease=LEASE, results=600)
@@ -191,6 +193,7 @@ def wait_until_drained(api) -> None:
     until(lambda: reading.items(api, "jobs") == (0, 0, 0), "all jobs are done", 150, 0.1)
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @also_green
 @pytest.mark.parametrize(

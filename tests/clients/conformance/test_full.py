@@ -132,6 +132,7 @@ def test_a_full_cache_drains_while_producers_push(driver, tight, make_proxy, ser
     drain(driver.connect(endpoints=make_proxy(tight).urls, token=token), api, small, growth=3)
 
 
+@pytest.mark.extra
 def test_a_full_quota_drains_while_producers_push(db, api, three):
     """A quota allows only an eighth more, so the three new jobs share the bytes of the first."""
     quotas.limit(three.nodes[0], api, queue_bytes=100_000)

@@ -291,6 +291,7 @@ class TestWarning:
         return fill(db, ["x"], lease=600).open("queue.pop")
 
     @also_green
+    @pytest.mark.extra
     @pytest.mark.parametrize("load", ["loops", pytest.param("burst", marks=pytest.mark.long)])
     def test_a_lasting_backlog_gets_one(self, db, driver, proxy, job, load):
         proxy.always(is_hold, delay(request_by=0.3))
@@ -303,6 +304,7 @@ class TestWarning:
         assert "jobs" in line
         assert any(text in line for text in ("ordered=False", "ordered: false", "JobUnordered"))
 
+    @pytest.mark.extra
     def test_an_outage_gets_none(self, db, driver, proxy, job):
         proxy.freeze()
         commits = [db.start("tx", calls=appending(job, word)) for word in range(4)]

@@ -166,6 +166,7 @@ def test_a_dead_letter_and_the_log_lead_to_the_line_that_failed(db, api, driver)
     assert any("invoices" in line and job in line for line in driver.log().splitlines())
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_lease_is_renewed_also_after_a_wait_that_was_longer(db, api, proxy):
     work = db.open("queue", name="jobs", lease=LEASE).start("queue.work", concurrency=1)

@@ -109,6 +109,7 @@ def test_clients_that_have_no_reason_or_no_way_to_move_stay(with_each):
     with_each(scenario)
 
 
+@pytest.mark.extra
 def test_a_leader_out_of_reach_gets_one_ping_and_no_call(with_each):
     def scenario(make):
         caller = make()
@@ -139,6 +140,7 @@ def test_load_balancers_do_not_make_a_client_move_back_and_forth(with_each):
     with_each(scenario)
 
 
+@pytest.mark.extra
 def test_calls_return_to_a_leader_that_has_failed_only_after_ten_seconds(with_each):
     def scenario(make):
         caller = make()

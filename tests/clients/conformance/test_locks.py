@@ -44,6 +44,7 @@ def test_a_lock_has_one_holder_and_a_semaphore_its_limit(db, api):
     db.fails("lock", "Conflict", key="l", limit=2, wait=0)
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_wait_for_a_lock_outlasts_the_timeout_of_a_call(connect, proxy):
     proxy.always(has("/lock/acquire"), reply(refusal(503, "NO_LEADER")))
@@ -141,6 +142,7 @@ def test_a_lock_is_renewed_at_a_third_of_its_ttl_also_if_a_renewal_hangs(db, api
     timing.expect_below(third - second, ttl / 3 + 0.7, "seconds between renewals")
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @also_green
 def test_a_lock_outlasts_a_frozen_node(db, api, proxy):
@@ -179,6 +181,7 @@ def test_two_holders_never_both_believe_in_their_lock(
     db.fails("tx", "LockLost", calls=calls)
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_lock_is_held_after_a_wait_that_was_longer_than_its_ttl(db, api, proxy):
     expect(api.acquire("l", ttl=TTL + 0.5), 200)

@@ -133,6 +133,7 @@ def test_a_push_holds_up_only_its_own_key_and_only_until_it_fails(db, proxy):
     assert shown(jobs, "ready") == [("b", "other"), ("a", "later")]
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_the_effects_of_each_key_happen_once_and_in_order_under_kills(make_cluster, get_driver):

@@ -34,6 +34,7 @@ def test_a_cursor_that_is_not_kept_is_found(db, api, proxy):
         test_streams.test_a_subscriber_misses_nothing_while_it_is_away(db, api, proxy)
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_the_storm_finds_a_missing_idempotency_key(storm):  # noqa: F811
     proxy, run = storm

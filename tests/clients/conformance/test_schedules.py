@@ -171,6 +171,7 @@ def test_probable_mistakes_get_a_warning(db, driver, api):
     assert driver.log().count("two schedules") == 2
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_all_languages_share_a_schedule_under_kills_and_changes_of_the_clock(
     get_driver, api, proxy, token

@@ -75,6 +75,7 @@ def stop(shop, number):
     shop.send_signal(number)
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize("shop", SHOPS)
 def test_a_shop_sells_bills_and_reports(start, api, proxy, shop):
@@ -126,6 +127,7 @@ def test_all_shops_sell_one_stock(start, api, proxy):
     assert list(reading.values(api, "invoice:").values()) == ["10"] * stock
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize("shop", SHOPS)
 def test_a_shop_with_tracing_prints_an_order_and_its_invoice_in_one_trace(start, api, shop):

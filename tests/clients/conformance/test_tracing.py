@@ -133,6 +133,7 @@ def test_a_refusal_a_timeout_and_a_popped_job_end_their_spans(db, driver):
     work.stop()
 
 
+@pytest.mark.extra
 def test_the_callers_headers_win_and_context_that_does_not_fit_is_left_out(db, driver, api, three):
     jobs = queue_of(db)
     jobs("queue.push", value="v", headers=OWN, within=REQUEST)
@@ -160,6 +161,7 @@ def test_the_callers_headers_win_and_context_that_does_not_fit_is_left_out(db, d
     assert headers_of(api) == [{}] * 3
 
 
+@pytest.mark.extra
 def test_libraries_that_are_upgraded_first_stop_no_producer(db, driver, proxy, api):
     proxy.change_answer = at_level(7)
     jobs = queue_of(db, topics=["t"])
@@ -180,6 +182,7 @@ def test_libraries_that_are_upgraded_first_stop_no_producer(db, driver, proxy, a
     assert headers_of(api)[8:] == [{}] * 4
 
 
+@pytest.mark.extra
 def test_a_write_is_repeated_without_its_context_only_if_it_has_not_happened(db, proxy, api):
     jobs = queue_of(db, topics=["t"])
     jobs("queue.create")
@@ -195,6 +198,7 @@ def test_a_write_is_repeated_without_its_context_only_if_it_has_not_happened(db,
     assert headers_of(api)[1:] == [{}] * 8
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("refuser", ["proxy", "node", "both"])
 def test_a_refusal_that_hides_a_success_does_not_double_a_write(db, proxy, api, refuser):
     async def refuse_answer(connection: Connection, request: Request) -> None:
@@ -220,6 +224,7 @@ def test_a_refusal_that_hides_a_success_does_not_double_a_write(db, proxy, api, 
         call.error("OutcomeUnknown")
 
 
+@pytest.mark.extra
 def test_a_proxy_that_hides_the_level_fails_no_traced_write(connect, proxy, api):
     for fault in swallow, reset, reply(page(503)), reply(page(403)):
         rule = proxy.always(lambda request: request.call in ("/healthz", "/limits"), fault)
@@ -233,6 +238,7 @@ def test_a_proxy_that_hides_the_level_fails_no_traced_write(connect, proxy, api)
         rule.times = 0
 
 
+@pytest.mark.extra
 def test_a_context_is_found_in_any_letter_case(db, driver, api):
     jobs = queue_of(db)
     jobs("queue.create")
@@ -245,6 +251,7 @@ def test_a_context_is_found_in_any_letter_case(db, driver, api):
     assert [one["links"] for one in spans(driver, "process jobs")] == [[OWN_SPAN]] * 2
 
 
+@pytest.mark.extra
 def test_a_wait_for_a_result_makes_no_span(db, driver):
     jobs = queue_of(db, results=600)
     job = jobs("queue.push", value="v")
@@ -253,6 +260,7 @@ def test_a_wait_for_a_result_makes_no_span(db, driver):
     assert [one["name"] for one in spans(driver)[before:]] == [REQUEST["name"]]
 
 
+@pytest.mark.extra
 def test_each_run_of_a_schedule_begins_a_trace(db, driver, api, proxy):
     expect(api.set("jobs/schedule/s", "0"), 200)  # so it makes up a time at once
     proxy.on(has("/queue/push"), reply(refusal(409, "CONFLICT")))  # another program seems faster
@@ -274,6 +282,7 @@ def test_each_run_of_a_schedule_begins_a_trace(db, driver, api, proxy):
     ]
 
 
+@pytest.mark.extra
 def test_an_idle_consumer_makes_no_span(connect, driver, proxy):
     """It begins within a span, as in a program that starts its workers during a request."""
     db = connect(tracing="link", follow_leader=True)
@@ -301,6 +310,7 @@ def test_an_idle_consumer_makes_no_span(connect, driver, proxy):
         call.stop()
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.skipif(not {"python", "go", "js"} <= set(NAMES), reason="it needs all languages")
 def test_one_trace_through_three_languages_and_a_killed_leader(get_driver):

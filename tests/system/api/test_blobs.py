@@ -275,6 +275,7 @@ def test_an_upload_beside_small_writes_is_whole(cluster, node):
     assert client.blob("GET", "k").body == content
 
 
+@pytest.mark.extra
 def test_a_blob_that_does_not_fit_the_disk(make_cluster, disk_of):
     cluster = make_cluster()
     node = cluster.nodes[0]

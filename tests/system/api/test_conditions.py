@@ -321,6 +321,7 @@ def test_a_quota_refuses_a_conditional_write(tenant, send):
     assert "value_bytes" in expect(answer, 507, "QUOTA_EXCEEDED").json["message"]
 
 
+@pytest.mark.extra
 def test_a_conditional_write_counts_once_and_may_be_as_large_as_a_plain_one(make_cluster):
     rates = {"atomics": {"limit": 1, "burst": 2}}
     limits = {"maxBody": "20MiB", "maxValue": "20MiB", "requestTimeout": "30s"}

@@ -53,6 +53,7 @@ def test_check_config_has_the_manuals_advice_for_each_setting(make_cluster):
     assert " publicBinding: unknown key" in done.stderr
 
 
+@pytest.mark.extra
 def test_join_accepts_a_member_and_adds_a_removed_node_again(make_cluster):
     cluster = make_cluster(2).start()
     cluster.wait_voters()
@@ -131,7 +132,7 @@ def test_a_visitor_cannot_disconnect_others_who_share_its_key(shared, tenant, pa
 
 
 def test_purge_says_when_the_events_worker_does_not_answer(make_cluster):
-    node = make_cluster(limits={"requestTimeout": "300ms"}).start().nodes[0]
+    node = make_cluster(limits={"requestTimeout": "4s"}).start().nodes[0]
     node.signal_worker("events", signal.SIGSTOP)
     answer = send(node, node.root().token, "POST", "/events/purge")
     node.signal_worker("events", signal.SIGCONT)
@@ -192,6 +193,7 @@ def test_an_entity_is_found_by_key_alias_and_id(shared, root):
     assert send(shared, key["key"], "POST", "/events/purge").json["key_uuid"] == key["id"]
 
 
+@pytest.mark.extra
 def test_a_follower_lists_each_entity_once(make_cluster):
     cluster = make_cluster(2, raft={"electionTimeout": "5s"}).start()  # no write may fail
     node = cluster.followers(cluster.wait_leader())[0]

@@ -174,6 +174,7 @@ def test_headers_below_the_limit_are_fine(shared, token):
 # ---- slow and silent clients
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_silent_client_is_given_up(shared, api):
     with Raw(shared.http_port) as raw:
@@ -181,6 +182,7 @@ def test_a_silent_client_is_given_up(shared, api):
     still_serves(api)
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize("seconds", [10, pytest.param(75, marks=pytest.mark.long)])
 def test_an_upload_may_take_longer_than_an_idle_connection_lasts(make_cluster, seconds):
@@ -202,6 +204,7 @@ def test_an_upload_may_take_longer_than_an_idle_connection_lasts(make_cluster, s
         assert time.monotonic() - started > seconds and idle.is_closed_within(5)
 
 
+@pytest.mark.extra
 def test_a_reload_changes_how_long_connections_may_be_idle(make_cluster, tmp_path):
     cluster = make_cluster(tls=Authority(tmp_path / "ca").sign()).start()
     node = cluster.nodes[0]
@@ -215,6 +218,7 @@ def test_a_reload_changes_how_long_connections_may_be_idle(make_cluster, tmp_pat
     assert time.monotonic() - begun > 3.9
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize("part", ["head", "body"])
 def test_a_client_that_drips_is_given_up(shared, token, api, part):

@@ -285,6 +285,7 @@ def test_a_pop_whose_stream_is_reset_takes_no_item(peer, client):
     assert b"job" in expect(client.pop("q", wait=20), 200).body
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_streams_that_stall_end_alone(secure_cluster, peer, client):
     """A body, an upload, and a subscriber that takes nothing and whose key is then deleted."""

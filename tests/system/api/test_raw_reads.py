@@ -90,6 +90,7 @@ def test_a_large_value_is_that_of_one_write(make_cluster) -> None:
     assert seen <= set(enumerate([first, *others.result()]))
 
 
+@pytest.mark.extra
 def test_over_http2(make_cluster, tmp_path: Path) -> None:
     tls = Authority(tmp_path / "ca").sign()
     node = make_cluster(tls=tls).start().nodes[0]

@@ -89,6 +89,7 @@ def test_unclear_framing_is_refused(shared, token, api):
     expect(api.blob("GET", "k"), 404)
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_stalled_uploads_are_bounded_and_given_up(make_cluster):
     cluster = make_cluster(gateway={"processes": 1}).start()
@@ -147,6 +148,7 @@ def curl_command(node, token, version, path, *arguments):
     return [*command, *arguments, f"https://localhost:{node.http_port}{BASE}{path}"]
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("version", ["1.1", "2"])
 def test_curl_uploads_over_tls(secure, tmp_path, version):
     node, token = secure
@@ -196,6 +198,7 @@ def test_all_uploads_together_take_little_memory(make_cluster, tmp_path, version
     assert binaries.sanitized() or max(sizes) < 64
 
 
+@pytest.mark.extra
 def test_answers_that_are_not_taken_hold_no_room_of_uploads(secure):
     node, token = secure
     with http2.connect(node, struct.pack(">HI", http2.INITIAL_WINDOW_SIZE, 0)) as connection:

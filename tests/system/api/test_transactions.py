@@ -272,13 +272,10 @@ def test_nobody_reads_half_of_a_transaction(make_cluster, tmp_path, early, late)
     def read(path, consistency="stale"):
         return client.get_path(path, key="a", consistency=consistency)
 
-    def is_behind(consistency):
-        return "behind the others" in expect(read(hidden, consistency), 503).json["message"]
-
+    cluster.set_request_timeout("4s")  # a linearizable read must first get its index from raft
     until(lambda: read(shown).status == 200, "one worker shows its part")
-    assert is_behind("stale")
-    # On a busy machine, the short timeout can end the read while it still waits for raft.
-    until(lambda: is_behind("linearizable"), "a linearizable read names the reason")
+    for consistency in ("stale", "linearizable"):
+        assert "behind the others" in expect(read(hidden, consistency), 503).json["message"]
     expect(client.ping(), 200)
     assert metrics.read(root).get("transactions_shared_total") == 1
     (tmp_path / "held").write_text("continue")
@@ -359,6 +356,7 @@ def test_the_body_and_the_data_that_is_read_are_bounded(api):
     expect(api.get("a"), 404)
 
 
+@pytest.mark.extra
 @pytest.mark.varied
 @pytest.mark.parametrize("path", ["/get", "/cache/get", "/queue/peek"])
 def test_large_reads_that_are_under_way_together_are_bounded(make_cluster, path):

@@ -159,6 +159,7 @@ def test_no_offset_holds_the_loop(large_node, turns, record_property):
     timing.expect_below(min(longest), 3)
 
 
+@pytest.mark.extra
 def test_pages_behind_large_offsets_are_exact(large_node):
     node, token = large_node
     client = node.client(token)
@@ -348,6 +349,7 @@ def test_a_pop_that_is_left_costs_nothing_for_the_others(large_node, turns, reco
     client.close()
 
 
+@pytest.mark.extra
 def test_all_api_keys_are_listed_while_keys_come_and_go(large_node):
     node = large_node[0]
     root, stopping = node.root(), threading.Event()

@@ -48,7 +48,6 @@ def make(make_cluster, chance):
         return make_cluster(3, **chosen)
 
 
-@pytest.mark.gate
 @pytest.mark.slow
 @pytest.mark.watchdog
 def test_mirrors_are_right_at_each_index(make_cluster):

@@ -67,6 +67,7 @@ def installed(make_cluster):
     return cluster, os.path.join(destination, "usr/local")
 
 
+@pytest.mark.extra
 def test_the_installed_programs_work_from_where_they_are_and_have_their_documents(installed):
     cluster, prefix = installed
     insid, insic = os.path.join(prefix, "bin/insid"), os.path.join(prefix, "bin/insic")
@@ -217,6 +218,7 @@ def run_example(terminal, block, shown, later):
         later.update(zip(FOR_LATER.findall(expected), FOR_LATER.findall(printed)))
 
 
+@pytest.mark.extra
 def test_the_examples_of_the_http_pages_print_what_they_show(development, namespace):
     _, folder = development
     with open(os.path.join(folder, ".curlrc"), "w", encoding="utf-8") as file:

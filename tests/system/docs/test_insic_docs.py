@@ -50,6 +50,7 @@ def masked(text, key):
     return text
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_the_examples_print_what_stands_there(make_cluster, tmp_path):

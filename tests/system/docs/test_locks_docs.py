@@ -1,5 +1,7 @@
 """docs/guide/locks.md: its scripts run as they are printed, and a leader may be killed meanwhile."""
 
+import pytest
+
 from harness.shell import Shell, scripts
 from harness.wait import until
 
@@ -13,6 +15,7 @@ def served(folder):
     return path.read_text().splitlines() if path.exists() else []
 
 
+@pytest.mark.extra
 def test_the_scripts_do_what_the_page_says(cluster, node, tmp_path):
     write, lead = scripts("guide/locks.md")
     token = cluster.create_key("locks")

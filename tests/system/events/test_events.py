@@ -161,6 +161,7 @@ def test_other_topics_and_other_tenants_are_not_heard(shared, shared_cluster, ap
     asyncio.run(run())
 
 
+@pytest.mark.extra
 def test_over_many_nodes_the_order_is_the_same(make_cluster):
     async def run(cluster, token):
         clients = [node.client(token) for node in cluster.nodes]

@@ -330,6 +330,7 @@ def test_a_handshake_with_a_body_or_in_http_1_0_is_refused(node, token):
 # ---- floods
 
 
+@pytest.mark.extra
 def test_a_flood_of_pings_is_answered_or_ended_and_bounded(node, token):
     """Its answers are not read: the node must not keep them all."""
     gateway = node.worker("gateway")

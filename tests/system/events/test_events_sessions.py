@@ -521,6 +521,7 @@ def test_what_follows_the_handshake_at_once_is_not_lost(shared, token):
 # ---- TLS
 
 
+@pytest.mark.extra
 def test_over_tls_by_websocket_and_over_http_2_by_stream(make_cluster, tmp_path):
     tls = Authority(tmp_path / "ca").sign()
     cluster = make_cluster(tls=tls).start()
@@ -547,6 +548,7 @@ def test_over_tls_by_websocket_and_over_http_2_by_stream(make_cluster, tmp_path)
         assert gateway.wait_gone(10)
 
 
+@pytest.mark.extra
 def test_many_streams_share_one_http_2_connection(make_cluster, tmp_path):
     """curl puts them all on one; each gets what is its own, and a slot each."""
     tls = Authority(tmp_path / "ca").sign()

@@ -225,6 +225,7 @@ def test_fifty_who_come_back_at_once_get_everything_while_the_worker_dies(make_c
         subscriber.close()
 
 
+@pytest.mark.extra
 def test_a_stream_over_http_2_that_does_not_read_holds_up_nobody(make_cluster, tmp_path):
     tls = Authority(tmp_path / "ca").sign()
     cluster = make_cluster(tls=tls, sessions={"sendBuffer": str(BUFFER)}).start()

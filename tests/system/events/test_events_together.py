@@ -41,6 +41,7 @@ def test_only_events_that_others_follow_have_a_position(shared, token, api, kind
         assert subscriber.ids == [f"{index}-1", f"{index}-2", index, alone]
 
 
+@pytest.mark.extra
 def test_a_subscriber_resumes_after_any_event_at_any_node(make_cluster):
     cluster = make_cluster(3).start()
     client = cluster.tenant("together")
@@ -62,6 +63,7 @@ def test_a_malformed_position_is_refused(shared, token, how, position):
         Stream(shared, token, "t", **{how: position})
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("worker", ["events", "gateway"])
 def test_a_process_dies_inside_a_transaction_larger_than_all_buffers(make_cluster, insic, worker):
     cluster = make_cluster(limits={"maxBody": "32MiB"}).start()

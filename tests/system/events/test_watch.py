@@ -253,6 +253,7 @@ def test_a_token_is_needed(shared):
     client.close()
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("consistency", ["linearizable", "stale"])
 def test_without_a_majority_it_says_which_nodes_are_missing(make_cluster, consistency):
     cluster = make_cluster(3).start()

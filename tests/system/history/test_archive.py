@@ -93,6 +93,7 @@ def test_a_read_error_fails_only_that_request(cluster, node):
             put(node)
 
 
+@pytest.mark.extra
 def test_an_idle_archive_stays_current_and_the_node_remembers_that(cluster, node, archive):
     def reported():
         return damage.counted(node, "archive_timestamp_seconds")
@@ -141,6 +142,7 @@ def test_insid_parses_a_time_for_scripts():
     assert parse("2020-01-31T06:00Z", "--host") == (2, "")
 
 
+@pytest.mark.extra
 def test_a_node_keeps_entries_until_the_archiver_has_them(node, archive):
     archive.catch_up()
     end = archive.end()
@@ -159,6 +161,7 @@ def test_a_node_keeps_them_only_for_a_minute(node, archive):
     until(lambda: first_index(node) > archive.end(), "the log is cut", 70, 1)
 
 
+@pytest.mark.extra
 def test_a_frozen_archiver_costs_no_write_and_holds_a_bounded_log(make_cluster, tmp_path):
     cluster = make_cluster(raft={"snapshotLogSize": "4MiB"}).start()
     archive, node = Archive(cluster, tmp_path), cluster.nodes[0]
@@ -176,6 +179,7 @@ def test_a_frozen_archiver_costs_no_write_and_holds_a_bounded_log(make_cluster, 
     assert early < before[1] < after[0]
 
 
+@pytest.mark.extra
 def test_entries_arrive_while_a_backup_hangs(node, archive):
     archive.catch_up()
     age(archive.backups()[0], 2)
@@ -190,6 +194,7 @@ def test_entries_arrive_while_a_backup_hangs(node, archive):
         archive.wait(lambda: len(archive.backups()) == 2, "the backup arrives")
 
 
+@pytest.mark.extra
 def test_no_date_is_reported_during_a_gap(node, archive):
     for _ in range(3):
         put(node)
@@ -248,6 +253,7 @@ def test_a_running_archiver_bridges_a_removed_log_file(node, archive):
     assert "has a gap" in warnings
 
 
+@pytest.mark.extra
 def test_undo_needs_no_history_with_an_archive(cluster, node, archive, insic):
     archive.catch_up()
     put(node, "precious")
@@ -287,6 +293,7 @@ def test_a_cluster_that_has_gone_back_is_refused(cluster, node, archive, tmp_pat
     assert archive.contents() == contents
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("beyond", [0, pytest.param(5, marks=pytest.mark.long)])
 def test_a_cluster_that_has_gone_back_and_cut_its_log_gets_a_new_backup(
     cluster, node, archive, tmp_path, beyond
@@ -317,6 +324,7 @@ def test_a_cluster_that_has_gone_back_and_cut_its_log_gets_a_new_backup(
             assert expect(root.get("key"), 200).data == value
 
 
+@pytest.mark.extra
 def test_a_copy_does_not_mix_two_lives_of_a_cluster(cluster, node, archive, tmp_path):
     """All disks go back, also the archiver's. Only the off-site copy has seen both lives."""
     archive.catch_up()
@@ -506,6 +514,7 @@ def test_no_clock_makes_retention_delete_the_newest_point(make_cluster, tmp_path
     assert archive.verify()[0][-1][1] > last
 
 
+@pytest.mark.extra
 @pytest.mark.root
 def test_a_full_disk_delays_the_archive_and_loses_nothing(cluster, node, tmp_path):
     try:

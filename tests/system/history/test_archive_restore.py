@@ -71,6 +71,7 @@ def keys(past, target):
         return shop.iterate_all()
 
 
+@pytest.mark.extra
 def test_the_end_is_restored_once_and_needs_a_new_archive(past, copy, target):
     logged = run(target, "--restore", copy.folder)
     assert f"archive_replayed index={copy.end()} date=2" in logged

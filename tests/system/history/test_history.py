@@ -70,6 +70,7 @@ def test_it_is_trimmed_to_its_size_although_raft_is_killed_meanwhile(make_cluste
     assert node.log.lacks("history_dropped")
 
 
+@pytest.mark.extra
 def test_it_is_trimmed_to_its_age_and_deleted_when_it_is_switched_off(make_cluster):
     cluster = make_cluster(history={"maxAge": "2s", "maxBytes": "1GiB"}).start()
     node = cluster.nodes[0]
@@ -107,6 +108,7 @@ def test_a_size_without_an_age_gets_a_note(make_cluster):
     assert b"the history is off" in run.stderr
 
 
+@pytest.mark.extra
 def test_it_is_short_from_a_trim_until_it_reaches_its_age_again(make_cluster):
     cluster = make_cluster(history={"maxAge": "6s", "maxBytes": "1KiB"}).start()
     node = cluster.nodes[0]

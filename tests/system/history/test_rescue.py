@@ -87,6 +87,7 @@ def files(folder):
     return {path: (info.st_size, info.st_mtime_ns, info.st_nlink) for path, info in found.items()}
 
 
+@pytest.mark.extra
 def test_an_index_opens_the_state_before_it_on_another_cluster(past):
     untouched = files(past.folder)
     with rescue.rescue_node(past.cluster, past.folder, past.mistake) as opened:
@@ -103,6 +104,7 @@ def test_an_index_opens_the_state_before_it_on_another_cluster(past):
     assert files(past.folder) == untouched
 
 
+@pytest.mark.extra
 @pytest.mark.expiry
 def test_time_stands_still_also_after_restarts(past):
     with rescue.rescue_node(past.cluster, past.folder, past.last_good + 1) as opened:
@@ -124,6 +126,7 @@ def test_time_stands_still_also_after_restarts(past):
         opened.allow("child_")
 
 
+@pytest.mark.extra
 @pytest.mark.expiry
 def test_jobs_that_were_overdue_at_the_point_stay(make_cluster: Callable[..., Cluster]) -> None:
     cluster = make_cluster(**rescue.HISTORY).start()
@@ -142,6 +145,7 @@ def test_jobs_that_were_overdue_at_the_point_stay(make_cluster: Callable[..., Cl
         assert len(root.all_items("mail")) == len(pushes)
 
 
+@pytest.mark.extra
 def test_a_time_opens_the_state_before_it_from_a_copy(past, target, copy):
     zone = datetime.timezone(datetime.timedelta(hours=-9, minutes=-30))
     assert rescue.prepare(target.nodes[0], copy, past.moment.astimezone(zone).isoformat()) is None

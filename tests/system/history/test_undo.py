@@ -118,6 +118,7 @@ def test_bad_input_changes_nothing(mistake, tmp_path):
     assert mistake.root.iterate_all() == []
 
 
+@pytest.mark.extra
 def test_no_end_leaves_a_process_or_data_behind(mistake):
     sockets = mistake.folder.parent / "run"
     mistake.cluster.rewrite(runDir=str(sockets))
@@ -139,6 +140,7 @@ def test_no_end_leaves_a_process_or_data_behind(mistake):
     assert mistake.root.iterate_all() == []
 
 
+@pytest.mark.extra
 def test_only_an_abandoned_folder_is_removed_by_others(mistake):
     with mistake.asking() as (process, _):
         run = mistake.undo(*mistake.keys, "--yes")
@@ -172,6 +174,7 @@ def test_a_second_try_needs_until_now(mistake):
     assert mistake.root.get("k").data == "old"
 
 
+@pytest.mark.extra
 def test_a_source_that_has_stopped_cannot_place_a_later_time(mistake, tmp_path):
     assert mistake.node.stop() == 0
     source = shutil.copytree(mistake.node.data, str(tmp_path / "stopped"))
@@ -205,6 +208,7 @@ def test_a_queue_that_was_created_again_with_other_settings_is_not_ok(mistake):
     assert '"max_leased":3' in run.error
 
 
+@pytest.mark.extra
 def test_a_point_after_the_mistake_gets_a_hint(mistake):
     index_of(mistake.root.set("k", "wrong"))
     run = mistake.undo("keys", "k", "--yes", "--before", index_of(mistake.root.set("other", "")))
@@ -226,6 +230,7 @@ def test_only_the_plan_looks_for_deletions_before_the_point(mistake):
         assert b"just before the point" not in process.stderr.read() and process.wait(30) == 0
 
 
+@pytest.mark.extra
 def test_the_time_of_an_audit_line_gets_a_warning_with_the_index_that_works(mistake):
     root = mistake.root
     for key in "cart:back", "cart:a1", "cart:b1", "cart:c1":
@@ -269,6 +274,7 @@ def test_a_reverted_schedule_gets_a_warning(mistake):
     assert mistake.root.get("q/schedule/s").data == "1"
 
 
+@pytest.mark.extra
 @pytest.mark.root
 def test_root_works_as_the_owner_of_the_data_directory(mistake, tmp_path):
     if subprocess.run(["test", "-x", INSIC], user=NOBODY, check=False).returncode != 0:
@@ -295,6 +301,7 @@ def test_root_works_as_the_owner_of_the_data_directory(mistake, tmp_path):
     assert mistake.root.get("k").data == "old"
 
 
+@pytest.mark.extra
 @pytest.mark.root
 def test_a_disk_without_a_node_refuses_only_what_cannot_fit(mistake, make_cluster, disk_of):
     for _ in range(20):

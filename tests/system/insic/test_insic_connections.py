@@ -42,6 +42,7 @@ def test_a_read_continues_on_a_new_connection(insic):
         assert insic.at(server, "iterate", "prefix", "").text == "a\nb\n"
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_renewals_never_wait_for_an_old_connection(insic):
     def respond(_):

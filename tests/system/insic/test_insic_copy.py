@@ -128,6 +128,7 @@ def api_keys(root):
     return ok(root.get_path("/admin/api/list", hashes="true"))["data"]
 
 
+@pytest.mark.extra
 def test_keys_of_every_form_return_and_newer_ones_stay(pair):
     past, now = pair.past, pair.now
     for first in range(0, 2500, 500):
@@ -292,6 +293,7 @@ def test_a_tenants_cache_leaves_space_for_others(pair, make_cluster):
         assert [key[0] for key in cache_of(moved)] == ["s"] * 7
 
 
+@pytest.mark.extra
 def test_jobs_return_in_their_order_with_their_options(pair):
     past, now = pair.past, pair.now
     ok(past.queue_new("q", lease=61.5, max_leased=9, expire_after=9999, order_by_topic=True))
@@ -372,6 +374,7 @@ def test_a_limit_and_a_timed_pause_return_and_parts_become_plain_jobs(pair):
     assert "batches, such as 'b', are not copied" in pair.run("tenant", pair.scope).error
 
 
+@pytest.mark.extra
 def test_a_queue_keeps_its_settings_and_a_refusal_can_be_continued(pair):
     name = "n" * 480
     ok(pair.past.queue_new(name, paused=True))
@@ -411,6 +414,7 @@ def test_a_scope_whose_key_was_revoked_keeps_its_name(pair):
     assert names("last_key_name") == before
 
 
+@pytest.mark.extra
 def test_a_rehearsed_move_does_not_hide_the_data_of_a_later_backup(pair):
     ok(pair.past.set("k", "at the rehearsal"))
     pair.delete()
@@ -610,6 +614,7 @@ def test_jobs_that_the_queue_still_has_do_not_come_twice(cluster, insic):
         assert pair.copy("keys", "", "--overwrite-before", str(end)) == {"values": (0, 0, 1)}
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_kills_of_insic_and_of_the_leader_lose_and_repeat_no_job(make_cluster, insic):
     """Two copies run at once, so one also meets a cursor that has moved."""

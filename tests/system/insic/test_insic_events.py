@@ -333,6 +333,7 @@ def test_a_worker_of_the_only_node_is_restarted(make_cluster, nodes, worker, num
             assert running.end(signal.SIGINT).status == 0
 
 
+@pytest.mark.extra
 @pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.parametrize("after", [True, False], ids=["all", "from now"])

@@ -72,6 +72,7 @@ def test_holders_and_unlock(locker, api):
     assert holders(api, "l") == []
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_it_renews_the_lock(locker, api):
     with locker.start("lock", "l", "--ttl", "8s", "--", "sh", "-c", TICK) as running:

@@ -59,6 +59,7 @@ def port_of(cluster):
     return cluster.settings.values["nodes"]["node0"]["httpBinding"].rpartition(":")[2]
 
 
+@pytest.mark.extra
 @pytest.mark.root
 def test_a_dead_name_server_only_delays_the_commands(cluster, node, resolver):
     """The resolver needs 5 s, and no attempt at one of three nodes gets more than 4 s."""
@@ -88,6 +89,7 @@ def test_a_dead_name_server_only_delays_the_commands(cluster, node, resolver):
         watcher.wait_lines(1)
 
 
+@pytest.mark.extra
 @pytest.mark.root
 def test_a_lock_is_kept_while_a_lookup_takes_longer_than_its_ttl(cluster, node, resolver):
     """With one endpoint, each renewal needs a new connection."""
@@ -142,6 +144,7 @@ def test_without_any_name_server_the_error_names_the_lookup(resolver):
     assert run.status == 1 and "the lookup of its name has timed out" in run.error
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.root
 def test_a_slow_lookup_counts_toward_the_timeout(resolver):
@@ -154,6 +157,7 @@ def test_a_slow_lookup_counts_toward_the_timeout(resolver):
     assert run.status == 1 and waited and int(waited[1]) < 9000, run
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.root
 def test_a_name_that_hangs_does_not_hide_the_other_servers(resolver):

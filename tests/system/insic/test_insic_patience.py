@@ -93,6 +93,7 @@ def test_a_lock_that_stays_is_reported(insic, trouble):
     )
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_long_wait_is_repeated_while_the_request_before_is_open(insic):
     """The second request is refused, so the first one has to stay until the third has come."""
@@ -109,7 +110,7 @@ def test_a_long_wait_is_repeated_while_the_request_before_is_open(insic):
         return DONE
 
     with FakeServer(respond=respond, level=2) as server:
-        words = "lock", "l", "--wait", "1h", "--", "echo", "ran"
+        words = "lock", "l", "--ttl", "1h", "--wait", "1h", "--", "echo", "ran"
         run = insic.at(server, "--timeout", "3500ms", *words)  # it repeats after three timeouts
     assert (run.status, run.text) == (0, "ran\n")
     assert server.asked[:3] == [server.asked[0]] * 3 and paths(server)[3:] == ["/lock/release"]
@@ -138,6 +139,7 @@ def conflicts(root):
     )
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_long_wait_keeps_its_place(insic, cluster, node):
     token = cluster.create_key("line")
@@ -185,6 +187,7 @@ def test_a_node_without_a_leader_is_worth_more_than_silent_ones(insic, place):
     assert json.loads(run.out)["error_type"] == "NO_LEADER"
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize("words", [["set", "k", "v"], ["queue", "pop", "q"]])
 def test_after_no_leader_a_silent_node_does_not_make_the_outcome_unknown(insic, words):

@@ -244,6 +244,7 @@ def test_a_commit_waits_for_space(work, api, route, shared):
     assert (len(route.jobs), api.cache_get("result").status) == (1, 200)
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "refused, text",
@@ -369,6 +370,7 @@ def test_maintenance_that_began_like_a_rate_limiter_stops_the_pops(work, api, ro
         assert api.queue_length("q").json["length"] >= 4
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_lasting_429_lets_the_queue_look_stalled(work, api, route, insic):
     def ban(_):
@@ -385,6 +387,7 @@ def test_a_lasting_429_lets_the_queue_look_stalled(work, api, route, insic):
         assert await_drained(api)["completed"] == 1
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_second_lasting_429_stops_also_a_slot_that_had_no_job_between(work, api, route, insic):
     def ban(_):
@@ -436,6 +439,7 @@ def draw_limiter():
     return [*map(chance.choice, ([1, 2, 3, 4], [1, 2, 9], [1, 2, 8], [False, True]))]
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "case",

@@ -130,6 +130,7 @@ def test_a_signal_also_ends_another_session(scene, command):
     scene.check_ended(command)
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_program_that_ignores_the_signal_is_killed_while_the_lock_is_renewed(scene):
     command = ["lock", "l", "--ttl", "6s", "--"]

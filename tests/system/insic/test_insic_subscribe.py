@@ -337,6 +337,7 @@ def test_a_target_is_asked_alone(insic):
         assert [len(server.asked) for server in servers] == [0, 2, 0]
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_node_that_does_not_answer_is_left(insic):
     with three(insic, [HANG], [stream(text(1), HOLD)], [HANG]) as servers:

@@ -342,6 +342,7 @@ def test_a_key_that_is_revoked_during_a_wait_stops_the_worker(insic):
     assert (run.status, run.out) == (1, b"") and "AUTHENTICATION_FAILED" in run.error
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize("status", [403, 406, 413])
 def test_an_ack_that_a_firewall_refuses_keeps_its_lease_and_then_fails_alone(insic, status):
@@ -399,6 +400,7 @@ def test_jobs_that_have_died_together_repeatedly_run_apart(work, api, insic, cra
         await_empty(api)
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_only_the_job_that_kills_all_slots_fails(work, api, insic):
     """Each command prints its value, and runs until a file of that name exists."""

@@ -148,7 +148,6 @@ def test_the_init_script_replaces_the_node_of_another_release(root: Path, shell:
     until(lambda: not processes(shell), "all processes end", 30, 0.1)
 
 
-@pytest.mark.gate
 def test_no_library_is_where_ldconfig_looks(archive: Path) -> None:
     """In /usr/local, it would replace the system's."""
     with tarfile.open(archive) as packed:

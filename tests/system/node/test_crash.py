@@ -104,6 +104,7 @@ def test_a_stop_while_clients_write_loses_nothing(cluster, node):
     client.close()
 
 
+@pytest.mark.extra
 def test_a_day_old_node_starts_with_all_it_had(cluster, node, record_property):
     """Stop, start, again, with the same answers and growing indexes."""
     client = cluster.tenant("tenant")
@@ -253,6 +254,7 @@ def test_the_map_outlives_its_worker_and_a_clean_stop_but_not_a_killed_insid(mak
     client.close()
 
 
+@pytest.mark.extra
 def test_a_lost_map_is_rebuilt_from_the_log(cluster, node):
     client = cluster.tenant("tenant")
     fill(client, 0, 300)
@@ -275,6 +277,7 @@ def test_an_emptied_tmpfs_is_filled_again(cluster, node):
     client.close()
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize(
     "how",
     ["nothing else", pytest.param("a worker ends", marks=pytest.mark.extra), "all workers end"],
@@ -434,6 +437,7 @@ def test_a_damaged_segment_header_stops_the_node(cluster, node, written):
     refuses_to_start(cluster, node, os.path.basename(segment.path))
 
 
+@pytest.mark.extra
 @pytest.mark.varied
 @pytest.mark.parametrize("which", ["first", "middle"])
 def test_a_missing_segment_stops_the_node(cluster, node, written, which):
@@ -475,6 +479,7 @@ def test_the_log_of_another_node_is_refused(cluster, node):
     ]
 
 
+@pytest.mark.extra
 def test_the_map_of_another_node_is_not_believed(cluster, node, make_cluster):
     """A map that belongs to another log is thrown away and built anew."""
     cluster.allow("event=rebuild_ordered")
@@ -496,6 +501,7 @@ def test_the_map_of_another_node_is_not_believed(cluster, node, make_cluster):
     client.close()
 
 
+@pytest.mark.extra
 def test_an_older_map_catches_up_from_the_log(cluster, node):
     client = cluster.tenant("tenant")
     fill(client, 0, 100)

@@ -56,6 +56,7 @@ def load(cluster):
     return list(zip(titles.split(), values.split()))
 
 
+@pytest.mark.extra
 def test_status_shows_how_busy_the_node_is(cluster, node):
     def without_lag():
         shown = load(cluster)
@@ -82,6 +83,7 @@ def test_status_shows_how_busy_the_node_is(cluster, node):
     until(lambda: load(cluster)[:6] == idle[:6], "the node is idle again", 30, 0.2)
 
 
+@pytest.mark.extra
 def test_a_restart_of_each_worker_is_latency_to_clients(make_cluster):
     cluster = make_cluster(limits={"requestTimeout": "20s"}).start()
     node = cluster.nodes[0]

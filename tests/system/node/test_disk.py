@@ -82,6 +82,7 @@ def test_a_node_with_a_full_disk_can_be_restarted(small):
     client.close()
 
 
+@pytest.mark.extra
 @pytest.mark.varied
 @pytest.mark.parametrize("how", ["stopped", "killed", "power"])
 def test_without_a_free_byte_a_restarted_node_serves_reads(make_cluster, disk_of, storage, how):
@@ -122,6 +123,7 @@ def test_without_a_free_byte_a_restarted_node_serves_reads(make_cluster, disk_of
     client.close()
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("source", ["log", "snapshot"])
 def test_a_rebuilt_map_gets_the_space_of_the_lost_one(make_cluster, disk_of, source):
     """The disk reserve is not full, so it could use that space too. And another program takes
@@ -212,6 +214,7 @@ def test_deletes_go_on_for_as_long_as_it_takes(small):
 # ---- a volume that promises more than its pool has
 
 
+@pytest.mark.extra
 @pytest.mark.varied
 @pytest.mark.parametrize("how", ["stopped", "killed", "running"])
 def test_a_page_that_the_disk_did_not_take_is_never_read_back(make_cluster, disk_of, how):

@@ -67,12 +67,14 @@ def outdate_a_snapshot(node: Node, data: str, size: int) -> Path:
     return Path(data, "snapshots/removed/storage.mdb")
 
 
+@pytest.mark.extra
 def test_an_old_snapshot_is_deleted_completely(make_cluster) -> None:
     node = make_cluster().start().nodes[0]
     file = outdate_a_snapshot(node, node.data, 30_000_000)
     until(lambda: not file.parent.exists(), "it is deleted")
 
 
+@pytest.mark.extra
 def test_an_old_snapshot_shrinks_gradually_until_the_node_stops(make_cluster) -> None:
     node = make_cluster().start().nodes[0]
     file = outdate_a_snapshot(node, node.data, HUGE)
@@ -80,6 +82,7 @@ def test_an_old_snapshot_shrinks_gradually_until_the_node_stops(make_cluster) ->
     assert node.stop() == 0 and not file.parent.exists()
 
 
+@pytest.mark.extra
 def test_an_old_snapshot_is_deleted_at_once_if_space_becomes_short(make_cluster, disk_of) -> None:
     cluster = make_cluster()
     disk = disk_of(cluster, lambda disk: disk.tmpfs(256))

@@ -115,6 +115,7 @@ def test_a_certificate_that_has_expired_is_a_warning_because_clocks_may_be_wrong
     assert "warning: tls.cert has expired" in run.stderr
 
 
+@pytest.mark.extra
 def test_the_recipe_for_a_private_ca_works_when_pasted(make_cluster, tmp_path):
     cluster = make_cluster(3, tls=paste_recipe(tmp_path))
     run = check_config(cluster)
@@ -142,6 +143,7 @@ def expect_certificates(cluster, node, *files):
     assert list(shown_certificates(cluster, node)) == list(files)
 
 
+@pytest.mark.extra
 def test_workers_that_restart_use_the_certificates_that_insid_has_accepted(make_cluster, tmp_path):
     authority, private = (Authority(str(tmp_path / name)) for name in ("ca", "private"))
     clients, peers = authority.sign(), private.sign()
@@ -225,6 +227,7 @@ def test_a_worker_that_cannot_start_is_named_to_operators_and_clients(make_clust
     cluster.allow("process=storage event=map_")
 
 
+@pytest.mark.extra
 def test_a_worker_that_never_starts_ends_the_node_with_its_cause(make_cluster):
     cluster = make_cluster()
     node = cluster.nodes[0]

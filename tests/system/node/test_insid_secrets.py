@@ -39,6 +39,7 @@ def start(make_cluster, tmp_path):
     return run
 
 
+@pytest.mark.extra
 def test_another_prefix_is_reported_until_it_is_undone_or_accepted(start):
     node, warnings = start("@")
     assert not warnings

@@ -119,6 +119,7 @@ def delete_spare(data, count):
             expect(client.cache_delete(f"spare{number}"), 200)
 
 
+@pytest.mark.extra
 def test_a_map_returns_only_with_a_quarter_to_spare(on_tmpfs):
     cluster, (tmpfs,) = on_tmpfs([64], environment=SOON)
     node, data = cluster.nodes[0], Data(cluster)
@@ -136,6 +137,7 @@ def test_a_map_returns_only_with_a_quarter_to_spare(on_tmpfs):
     data.check()
 
 
+@pytest.mark.extra
 def test_free_pages_make_way_for_the_map_of_a_sibling(on_tmpfs):
     cluster, (tmpfs,) = on_tmpfs([128], environment=SOON, limits={"maxValue": "4MiB"})
     node, data = cluster.nodes[0], Data(cluster)
@@ -166,6 +168,7 @@ def test_a_node_starts_although_the_tmpfs_fills_meanwhile(on_tmpfs, tmp_path, mo
     node.log.expect_if(moment == "board_made", "board_on_disk")
 
 
+@pytest.mark.extra
 def test_a_node_starts_backs_up_and_rebuilds_on_a_full_tmpfs(on_tmpfs):
     cluster, (tmpfs,) = on_tmpfs([64])
     node, data = cluster.nodes[0], Data(cluster)
@@ -232,6 +235,7 @@ def test_all_maps_survive_a_stop_and_none_a_kill(cluster, node):
     data.check()
 
 
+@pytest.mark.extra
 def test_a_saved_map_that_does_not_fit_is_used_on_the_disk(on_tmpfs):
     cluster, (tmpfs,) = on_tmpfs([64])
     node, data = cluster.nodes[0], Data(cluster)
@@ -248,6 +252,7 @@ def test_a_saved_map_that_does_not_fit_is_used_on_the_disk(on_tmpfs):
     data.check()
 
 
+@pytest.mark.extra
 def test_a_cache_that_the_disk_cannot_take_is_rebuilt(make_cluster, disk_of):
     cluster = make_cluster()
     small = disk_of(cluster, lambda one: one.tmpfs(192))
@@ -298,6 +303,7 @@ def test_a_write_that_finds_no_page_costs_a_restart_of_its_worker(on_tmpfs):
     data.check()
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize(
     "failpoint",
     ["move_whole", "compact_placed"]
@@ -324,6 +330,7 @@ def test_a_worker_that_is_killed_while_its_map_moves_keeps_it(on_tmpfs, tmp_path
     assert node.log.lacks("map_discarded")
 
 
+@pytest.mark.extra
 def test_a_map_moves_right_after_a_snapshot_was_loaded(on_tmpfs):
     cluster, (tmpfs,) = on_tmpfs([64])
     node, data = cluster.nodes[0], Data(cluster)
@@ -372,6 +379,7 @@ def holding_copy(held):
     return {"INSI_TEST_FAIL": f"copy_begun_cacheq:hold:{held}"}
 
 
+@pytest.mark.extra
 def test_a_snapshot_without_space_for_old_records_moves_the_map(on_tmpfs, tmp_path):
     held = tmp_path / "held"
     cluster, (tmpfs,) = on_tmpfs([64], limits={"maxValue": "4MiB"}, environment=holding_copy(held))

@@ -137,6 +137,7 @@ def test_a_write_after_a_pause_is_answered_before_memory_is_measured(
             held.write_text("continue")
 
 
+@pytest.mark.extra
 @pytest.mark.skipif(binaries.sanitized(), reason="sanitized programs have another malloc")
 def test_raft_returns_the_memory_of_a_burst_while_a_few_writes_continue(node):
     raft = node.worker("raft")

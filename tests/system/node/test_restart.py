@@ -63,6 +63,7 @@ def test_clients_see_the_restart_of_a_gateway_as_dropped_connections_only(cluste
     client.close()
 
 
+@pytest.mark.extra
 @pytest.mark.varied
 @pytest.mark.parametrize("number", SIGNALS, ids=signal_name)
 def test_with_two_gateways_one_serves_while_the_other_restarts(make_cluster, number):
@@ -147,6 +148,7 @@ def answers(client):
 # ---- several at once
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize(
     "pair",
     [
@@ -179,6 +181,7 @@ def test_two_workers_killed_in_the_same_moment(cluster, node, pair):
     client.close()
 
 
+@pytest.mark.extra
 def test_all_workers_killed_in_the_same_moment(cluster, node):
     client = cluster.tenant("tenant")
     with Writers(node.http_port, client.token) as writers:
@@ -250,6 +253,7 @@ def test_a_day_of_restarts_in_miniature(make_cluster, patience):
 # ---- hung workers
 
 
+@pytest.mark.extra
 @pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.parametrize("worker", WORKERS)
@@ -297,6 +301,7 @@ def test_a_short_pause_of_a_worker_is_forgiven(cluster, node, worker):
 # ---- a worker that ends again and again
 
 
+@pytest.mark.extra
 def test_a_worker_that_ends_at_once_is_started_with_growing_delays(cluster, node):
     """And nobody else is restarted for it."""
     others = {name: node.worker(name).pid for name in WORKERS if name != "events"}

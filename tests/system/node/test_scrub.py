@@ -101,6 +101,7 @@ def test_a_map_that_was_damaged_at_rest_is_rebuilt_once_and_alone(cluster, node)
     assert len(node.log.wait_all("map_discarded")) == 1
 
 
+@pytest.mark.extra
 def test_a_damaged_saved_map_is_kept_until_its_rebuild_has_succeeded(cluster, node):
     cluster.allow("event=(map_check_failed|snapshots?_(damaged|missing)|raft_failed|child_gave_up)")
     cut_log(node)
@@ -160,6 +161,7 @@ def test_a_damaged_list_of_free_pages_does_not_reach_a_backup(cluster, node):
     assert value in back_up(node)
 
 
+@pytest.mark.extra
 def test_an_idle_node_checks_its_maps_and_keeps_its_snapshot(cluster, node):
     cluster.allow(*REBUILD)
     assert node.scrub().stdout == CLEAN
@@ -185,6 +187,7 @@ def test_a_map_that_nothing_can_replace_is_kept(cluster, node):
     assert damage.counted(node, "repair_failures_total") == 1
 
 
+@pytest.mark.extra
 def test_a_rebuilt_map_that_differs_again_stays_in_service(cluster, node):
     cluster.allow(*REBUILD, "event=(map_repair_failed|scrub_failed)")
     cut_log(node)
@@ -201,6 +204,7 @@ def test_a_rebuilt_map_that_differs_again_stays_in_service(cluster, node):
 # ---- snapshots and log
 
 
+@pytest.mark.extra
 def test_damaged_snapshots_are_replaced(cluster, node):
     cluster.allow("event=snapshot_damaged")
     cut_log(node)
@@ -215,6 +219,7 @@ def test_damaged_snapshots_are_replaced(cluster, node):
     assert account(node.start()) == RIGHT
 
 
+@pytest.mark.extra
 def test_a_backup_is_cut_off_if_a_file_changes_while_it_is_sent(cluster, node):
     cluster.allow("event=backup_not_read")
     with closing(node.root()) as root:

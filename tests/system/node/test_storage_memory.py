@@ -157,6 +157,7 @@ def test_the_tmpfs_of_a_container_is_left_to_the_cache(on_tmpfs):
     assert place(cluster.nodes[0]) == "disk" and cluster.nodes[0].log.lacks("map_moved_to_disk")
 
 
+@pytest.mark.extra
 def test_an_idle_map_makes_way_before_the_others_have_to(on_tmpfs):
     cluster, (tmpfs,) = on_tmpfs([64], environment=SOON, **SMALL)
     node = cluster.nodes[0]
@@ -208,6 +209,7 @@ def test_a_snapshot_makes_way_for_a_map_that_must_leave(make_cluster, tmp_path):
     check(node, range(26))
 
 
+@pytest.mark.extra
 def test_a_full_disk_costs_neither_writes_nor_a_clean_stop(make_cluster, disk_of):
     cluster = make_cluster(**SMALL)
     node = cluster.nodes[0]

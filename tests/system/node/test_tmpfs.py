@@ -124,6 +124,7 @@ def test_large_values_are_stored_up_to_the_limit_of_the_cache(on_tmpfs, sizes):
     client.close()
 
 
+@pytest.mark.extra
 def test_the_room_that_a_rehearsal_took_is_not_needed_again(on_tmpfs, tmp_path):
     """The pages of an aborted transaction stay in the map's file, where the next one finds them."""
     held = tmp_path / "held"  # without the verdict of events, cacheq has to rehearse
@@ -267,11 +268,13 @@ def check_without_a_size(node, gauge):
     assert node.log.lacks("board_on_disk") and node.log.lacks("map_not_copied")
 
 
+@pytest.mark.extra
 def test_only_memory_limits_a_tmpfs_without_a_size(on_tmpfs):
     cluster, _ = on_tmpfs([0])
     check_without_a_size(cluster.nodes[0], "insi_tmpfs_size_bytes")
 
 
+@pytest.mark.extra
 def test_a_disk_without_a_size_is_not_full(make_cluster, disk_of):
     cluster = make_cluster()
     disk_of(cluster, lambda disk: disk.tmpfs(0))

@@ -99,6 +99,7 @@ def test_changed_pages_reach_the_disk_within_seconds_and_then_storage_rests(
     until(rests, "no helper wakes up between two looks", SECONDS, 1.5)
 
 
+@pytest.mark.extra
 @pytest.mark.root
 @pytest.mark.parametrize("how", ["restored", "copied"])
 def test_a_small_write_changes_few_pages_of_a_copy_of_the_map(make_cluster, how):

@@ -84,6 +84,7 @@ def test_all_nodes_show_the_same_counters(make_cluster, tmp_path):
         expect(popper.join(), 200)
 
 
+@pytest.mark.extra
 def test_they_continue_after_a_restore(cluster, make_cluster):
     token = cluster.create_key("jobs")
     with closing(cluster.nodes[0].client(token)) as client:

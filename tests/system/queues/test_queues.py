@@ -219,6 +219,7 @@ def test_pops_are_served_in_the_order_in_which_they_came(queue, more, shared_clu
         assert expect(poppers[number].join(), 200).json["value"] == str(number)
 
 
+@pytest.mark.extra
 def test_a_wait_outlasts_the_request_timeout(cluster, node):
     token = cluster.create_key("patient")
     client = node.client(token)

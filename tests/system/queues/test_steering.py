@@ -170,6 +170,7 @@ def test_pages_and_moves_of_large_jobs_are_bounded(large):
     client.close()
 
 
+@pytest.mark.extra
 def test_a_nack_or_extend_of_too_many_bytes_changes_nothing(large):
     """The limit is 16 MiB besides the largest item. An ack has none."""
     client, ids = large.root(), []
@@ -189,6 +190,7 @@ def test_a_nack_or_extend_of_too_many_bytes_changes_nothing(large):
     client.close()
 
 
+@pytest.mark.extra
 def test_a_large_value_stays_whole_while_the_first_item_changes(large):
     """It is copied in steps, and items of one transaction have the same index."""
     client, values, stopping = large.root(), ["\n" * 2 * MIB, "\t" * 2 * MIB], threading.Event()

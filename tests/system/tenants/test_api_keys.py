@@ -120,6 +120,7 @@ def test_whatever_waits_ends_with_its_key(shared, tenant, end, patience):
     until(lambda: len(tenant.rows()) == 1, "only the owner is left")
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("kind", ["key", "alias"])
 def test_a_node_that_is_behind_takes_no_write_after_a_revocation(make_cluster, kind):
     cluster = make_cluster(3).start()

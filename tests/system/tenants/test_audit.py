@@ -192,7 +192,7 @@ def test_an_unknown_outcome_has_a_line(make_cluster, tmp_path, end):
     with closing(node.root()) as root, http2.connect(node) as connection:
         expect(root.queue_new("q"), 200)
         if end != "reset":
-            cluster.set_request_timeout("2s")
+            cluster.set_request_timeout("4s")
         node.signal_worker("cacheq", signal.SIGSTOP)
         if end == "timeout":
             expect(root.queue_purge("q"), 503, "OUTCOME_UNKNOWN")

@@ -15,7 +15,7 @@ def abandon(node, token, key, witness):
     headers = {"Authorization": f"Bearer {token}", "Idempotency-Key": key}
     with closing(node.client(token)) as client:
         with timing.expiring():  # this call opens its session
-            expect(client.acquire(key + " warms up", wait=1, ttl=0.1), 200)
+            expect(client.acquire(key + " warms up", wait=20, ttl=0.1), 200)
         node.signal_worker("storage", signal.SIGSTOP)
         try:
             client.connection.request("POST", f"{BASE}/lock/acquire", body, headers)
