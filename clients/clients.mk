@@ -78,9 +78,8 @@ old-shop-go: programs-clients-go | $(OLD_SHOPS)
 # ---- OpenAPI ----------------------------------------------------------------------------------
 .PHONY: test-openapi test-generated
 OPENAPI_VENV := $(CLIENTS)/openapi
-$(OPENAPI_VENV)/installed: tests/clients/openapi/requirements.txt
-	$(Q)rm -rf $(@D) && /usr/bin/python3 -m venv $(@D)
-	$(Q)$(@D)/bin/pip install -q --no-compile -r $< && touch $@
+$(OPENAPI_VENV)/installed: tests/clients/openapi/requirements.txt | $(UV)
+	$(call venv,/usr/bin/python3,-r $<) && touch $@
 deps-clients: $(OPENAPI_VENV)/installed
 
 ## make test-openapi  schemathesis compares a node's answers with /openapi.json (SEED=, PYTEST_ARGS=)
@@ -106,9 +105,8 @@ VENV_PYTHON := $(PYTHON_VENV)/bin/python
 DJANGO      := $(shell sed -n 's/^Django==//p' clients/python/requirements-dev.txt)
 
 # Django's own tests are only in its source distribution.
-$(PYTHON_VENV)/installed: clients/python/requirements-dev.txt clients/python/pyproject.toml
-	$(Q)rm -rf $(@D) && /usr/bin/python3 -m venv $(@D)
-	$(Q)$(VENV_PYTHON) -m pip install -q --no-compile -r $< -e clients/python
+$(PYTHON_VENV)/installed: clients/python/requirements-dev.txt clients/python/pyproject.toml | $(UV)
+	$(call venv,/usr/bin/python3,-r $< -e clients/python)
 	$(Q)$(VENV_PYTHON) -m pip download -q --no-deps --no-binary Django -d $(@D) Django==$(DJANGO)
 	$(Q)tar -xzf $(@D)/django-$(DJANGO).tar.gz -C $(@D) --strip-components=1 \
 	    django-$(DJANGO)/tests/cache django-$(DJANGO)/tests/sessions_tests
@@ -141,18 +139,18 @@ lint-clients-python: deps-clients-python $(RUFF)
 	$(call mypy,$(SITE_TOOLS)/python,packaging/site)
 
 test-clients-python: all deps-clients-python
-	$(Q)INSI_TEST_VENV=$(PYTHON_VENV) $(SUITE) pytest $@ $(call PARALLEL,3) \
+	$(Q)INSI_TEST_VENV=$(PYTHON_VENV) $(SUITE) pytest $@ $(call PARALLEL,3) $(USUAL_MARKS) \
 	    tests/clients/test_python.py tests/clients/test_guide.py $(PYTEST_ARGS)
 
 # ---- Django, Channels and Flask ---------------------------------------------------------------
 .PHONY: test-frameworks
 FRAMEWORKS_VENV := $(CLIENTS)/frameworks
+FRAMEWORKS      := channels,django-tasks,flask
 
 deps-clients: $(FRAMEWORKS_VENV)/installed
 $(FRAMEWORKS_VENV)/installed: tests/clients/frameworks/requirements.txt \
-		clients/python/pyproject.toml | $(CLIENTS)/python3.13/bin/python
-	$(Q)rm -rf $(@D) && $| -m venv $(@D)
-	$(Q)$(@D)/bin/pip install -q --no-compile -r $< -e 'clients/python[channels,django-tasks,flask]'
+		clients/python/pyproject.toml | $(CLIENTS)/python3.13/bin/python $(UV)
+	$(call venv,$(CLIENTS)/python3.13/bin/python,-r $< -e 'clients/python[$(FRAMEWORKS)]')
 	$(Q)$(@D)/bin/pip download -q --no-deps --no-binary django,channels-redis,flask-caching \
 	    -d $(@D) -c $< django channels-redis flask-caching
 	$(Q)cd $(@D) && cat *.tar.gz | tar -xzi --strip-components=1 --wildcards \
@@ -176,17 +174,15 @@ OLDER_CELERY := 5.3.0:5.3.0 5.6.3:5.6.2
 PYTEST_DJANGO := 4.14.0
 
 # The integration tests of Celery and kombu are only in their source releases.
-$(CELERY_VENV)/installed: tests/clients/on_celery/requirements.txt clients/python/pyproject.toml
-	$(Q)rm -rf $(@D) && /usr/bin/python3 -m venv $(@D)
-	$(Q)$(@D)/bin/pip install -q --no-compile -r $< -e 'clients/python[celery]'
+$(CELERY_VENV)/installed: tests/clients/on_celery/requirements.txt clients/python/pyproject.toml | $(UV)
+	$(call venv,/usr/bin/python3,-r $< -e 'clients/python[celery]')
 	$(Q)$(@D)/bin/pip download -q --no-deps --no-binary celery,kombu -d $(@D) -c $< celery kombu
 	$(Q)for name in celery kombu; do mkdir -p $(@D)/sources/$$name && \
 	    tar -xzf $(@D)/$$name-*.tar.gz -C $(@D)/sources/$$name --strip-components=1 \
 	    --exclude="$$name-*/$$name" || exit; done
-	$(Q)for pair in $(OLDER_CELERY); do $(@D)/bin/pip install -q --no-compile --no-deps \
+	$(Q)for pair in $(OLDER_CELERY); do $(call venv_install,--no-deps) \
 	    --target $(@D)/older/$${pair%.*:*} celery==$${pair%:*} kombu==$${pair#*:} || exit; done
-	$(Q)$(@D)/bin/pip install -q --no-compile --no-deps --target $(@D)/pytest-django \
-	    pytest-django==$(PYTEST_DJANGO)
+	$(Q)$(call venv_install,--no-deps --target $(@D)/pytest-django pytest-django==$(PYTEST_DJANGO))
 	$(Q)touch $@
 
 ## make test-celery   Celery on INSI, and examples/django; test-celery-long has all upstream tests
@@ -226,9 +222,8 @@ test-apps: all $(CELERY_VENV)/installed $(APPS:%=$(CLIENTS)/apps/%/installed)
 .PHONY: test-import
 IMPORT_VENV := $(CLIENTS)/import
 $(IMPORT_VENV)/installed: tests/clients/import_example/requirements.txt \
-		examples/import/requirements.txt clients/python/pyproject.toml
-	$(Q)rm -rf $(@D) && /usr/bin/python3 -m venv $(@D)
-	$(Q)$(@D)/bin/pip install -q --no-compile -r $< -r $(word 2,$^) -e clients/python && touch $@
+		examples/import/requirements.txt clients/python/pyproject.toml | $(UV)
+	$(call venv,/usr/bin/python3,-r $< -r $(word 2,$^) -e clients/python) && touch $@
 lint-clients-python: $(IMPORT_VENV)/installed
 
 ## make test-import   examples/import in Chromium, and its outbox on PostgreSQL (needs micromamba)
@@ -325,12 +320,14 @@ STATICCHECK := $(CLIENTS)/go/staticcheck-$(STATICCHECK_VERSION)/staticcheck
 GO_ENV       = PATH=$(GO_ROOT)/bin:"$$PATH" GOROOT= GOTOOLCHAIN=local GOWORK=off
 GO_MODULES  := clients/go clients/go/otelinsi examples/shop/go tests/clients/drivers/go \
 	tests/bench/clients/go
-go_build     = $(Q)$(GO_ENV) go build -C $(1) -buildvcs=false -o $(CLIENTS_BIN)/$(2)
+# The compiler is faster if it collects its garbage less often.
+GO_BUILD_ENV = $(GO_ENV) GOGC=800
+go_build     = $(Q)$(GO_BUILD_ENV) go build -C $(1) -buildvcs=false -o $(CLIENTS_BIN)/$(2)
 
 $(GO_ROOT)/bin/go:
 	$(Q)clients/install-go.sh $(GO_VERSION) $(GO_ROOT)
 $(STATICCHECK): | $(GO_ROOT)/bin/go
-	$(Q)$(GO_ENV) GOBIN=$(@D) go install honnef.co/go/tools/cmd/staticcheck@$(STATICCHECK_VERSION)
+	$(Q)$(GO_BUILD_ENV) GOBIN=$(@D) go install honnef.co/go/tools/cmd/staticcheck@$(STATICCHECK_VERSION)
 deps-clients-go: $(STATICCHECK)
 
 programs-clients-go: | $(GO_ROOT)/bin/go
@@ -339,13 +336,13 @@ programs-clients-go: | $(GO_ROOT)/bin/go
 	$(call go_build,tests/bench/clients/go,bench-go)
 
 lint-clients-go: deps-clients-go
-	$(Q)export $(GO_ENV) && ! gofmt -d $(GO_MODULES) tests/bench/rivals/go 2>&1 | grep . && \
+	$(Q)export $(GO_BUILD_ENV) && ! gofmt -d $(GO_MODULES) tests/bench/rivals/go 2>&1 | grep . && \
 	    for module in $(GO_MODULES); do \
 	    (cd $$module && go vet ./... && $(STATICCHECK) -checks all ./...) || exit; done
 
 # Building the driver fills the cache for -race, which would take much of a test's time limit.
 test-clients-go: all programs-clients-go
-	$(Q)$(GO_ENV) $(SUITE) pytest $@ tests/clients/test_go.py $(PYTEST_ARGS)
+	$(Q)$(GO_ENV) $(SUITE) pytest $@ $(call PARALLEL,2) tests/clients/test_go.py $(PYTEST_ARGS)
 
 # ---- programs against faults ------------------------------------------------------------------
 .PHONY: test-faults adapters-python adapters-js

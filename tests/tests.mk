@@ -3,7 +3,7 @@
 .PHONY: test test-more test-long test-programs test-tools unit unit-quick unit-timing units fakes \
 	sim sim-short core-pure system system-quick system-more system-long system-smoke system-san \
 	test-upgrade releases wakeups nemesis soak check lint docs-check format format-check tidy \
-	cppcheck ruff shellcheck san san-smoke failures-are-found
+	cppcheck ruff shellcheck san san-programs san-quick failures-are-found
 
 C_FILES := $(sort $(shell git ls-files '*.c' '*.h' 2>/dev/null || \
 	find . -name '*.[ch]' -not -path './build*'))
@@ -26,34 +26,39 @@ in_turn = status=0; for target in $(2); do $(1) RESULTS=$(RESULTS) $$target || s
 # A suite that hangs fails after this time. Targets whose length the caller chooses have no limit.
 test unit sim-short: export INSI_TEST_SUITE_SECONDS ?= 600
 test-more:           export INSI_TEST_SUITE_SECONDS ?= 1200
-test-long:           export INSI_TEST_SUITE_SECONDS ?= 3600
+test-long:           export INSI_TEST_SUITE_SECONDS ?= 2400
 # With SHORT, as in .ci/run, suites leave the cases that repeat a kind of check to `make test-long`.
 USUAL_MARKS := -m 'not long$(if $(SHORT),, or extra)'
 
 ## make test          dependencies, build, and the quick tests: units, short simulation and fuzzing,
 ##                    the API on a shared node, insic, and failover and restarts on three nodes
+##                    UNITS_SAN=1 builds the unit tests and fuzzers with sanitizers, as .ci/run does.
 ##                    With any target that tests, REPEAT=N runs each suite N times, with new seeds
+sanitizable = '$(1)$(if $(UNITS_SAN), SAN=1 BUILD=$(SAN_BUILD))'
+FEW_INPUTS  = FUZZ_INPUTS=$(if $(UNITS_SAN),5000,20000)
 # The checks that take seconds come first. They need git, which a user's copy of the sources may lack.
 test: deps
 	+$(Q)[ -z "$$(git ls-files Makefile 2>/dev/null)" ] || $(submake) rules-check docs-check
 	+$(Q)$(submake) test-programs
-	$(call suites,unit-quick 'fuzz-short FUZZ_INPUTS=20000' sim-short system-quick)
+	$(call suites,$(call sanitizable,unit-quick) $(call sanitizable,fuzz-short $(FEW_INPUTS)) \
+	    sim-short system-quick)
 
 ## make test-more     the other tests that must pass before a change lands (.ci/run calls the
 ##                    linters, make test and this; as root). CI_PARTS= chooses parts of .ci/run
-CI_PARTS ?= server clients upgrade san
+CI_PARTS ?= server clients upgrade
 # in_part(parts, targets): the targets, if one of these parts is chosen
 in_part = $(if $(filter $(1),$(CI_PARTS)),$(2))
 test-more test-tools: export SHORT := 1
+test-more test-tools: export UNITS_SAN := 1
 test-more: deps-more
 	+$(Q)$(submake) test-tools
 	$(call suites,\
-	    $(call in_part,server,system-more 'sim SEEDS=2000') \
+	    $(call in_part,server,system-more) \
 	    $(call in_part,upgrade,test-upgrade interfaces) \
-	    $(call in_part,san,san san-smoke) \
-	    $(call in_part,clients,$(patsubst conformance,'conformance JOBS=500',\
-	        $(filter-out lint-clients,$(CLIENT_SUITES)))) \
-	    $(call in_part,server,unit-timing wakeups))
+	    $(call in_part,clients,$(filter-out lint-clients conformance test-guide,$(CLIENT_SUITES)) \
+	        'conformance JOBS=500' 'test-guide DRIVERS=python') \
+	    $(call in_part,server,'failures-are-found SAN=1 BUILD=$(SAN_BUILD)' san-quick \
+	        'unit-timing SAN=1 BUILD=$(SAN_BUILD)' wakeups))
 # What those suites need. One make does all of it, so that it compiles while downloads wait.
 test-tools:
 	+$(Q)$(submake) all $(PRELOADS) $(call in_part,server,test-programs) \
@@ -78,13 +83,14 @@ LONG_STAGES = \
 	san-repairs: 'system-san GROUP=repairs' \
 	nemesis: nemesis \
 	upgrade: 'test-upgrade MINUTES=5' \
-	libraries: conformance released-conformance \
+	libraries: releases test-clients-python test-clients-go conformance \
+	compatibility: interfaces released-conformance \
 	faults: test-faults \
 	adapters: test-frameworks test-celery test-import test-other-languages \
 	celery: test-celery-long \
 	apps: test-apps \
 	javascript: test-clients-js test-js-long test-newest-node \
-	documents: 'test-openapi SEED=$(SEED)' test-generated test-site \
+	documents: 'test-openapi SEED=$(SEED)' test-generated test-guide test-site \
 	packages: test-dist test-offsite test-containers \
 	debian13: test-debian13 \
 	platforms: test-arm64 test-oldest-openssl \
@@ -145,8 +151,9 @@ $(PRELOADS): $(BUILD)/tests/%.so: tests/fake/%.c $(BUILD)/flags
 fakes: $(BUILD)/tests/insid $(FAKES) $(PRELOADS)
 
 # ---- unit tests: one Criterion program per layer, linked with that layer and what is below it --
+# The longest come first, so that none runs alone at the end.
 UNITS := $(addprefix $(BUILD)/tests/unit-,\
-	base ipc shm core raft worker storage cacheq events verdicts gateway supervisor insic)
+	raft gateway cacheq supervisor storage ipc shm worker base events core insic verdicts)
 # unit(name, sources of the tested layer, our libraries, the system's)
 unit = $(call program,$(BUILD)/tests/unit-$(1),$(call unit_src,$(1)) $(2),$(3),$(SYS_TEST) $(4))
 unit_src = $(call src,tests/unit/$(1)) $(call src,tests/unit/lib)
@@ -173,6 +180,10 @@ $(BUILD)/tests/unit-supervisor: | $(FAKES)
 
 # Optimizing the tests' own code would take three times as long as compiling it.
 $(BUILD)/obj/tests/unit/%.o: private CFLAGS_ALL += -O0 -U_FORTIFY_SOURCE -Wno-format-truncation
+# Sanitizers would double that time again. They keep checking the product, and the tests' buffers.
+TESTS_SANF := $(if $(SAN),-fno-sanitize=undefined -fno-sanitize-address-use-after-scope \
+	$(call accepted,--param=asan-instrumentation-with-call-threshold=0))
+$(BUILD)/obj/tests/unit/%.o: private CFLAGS_ALL += $(TESTS_SANF)
 
 units: $(UNITS)
 ## make unit          unit tests, one program per layer (LAYER=shm FILTER='map/*')
@@ -273,7 +284,9 @@ sim: core-pure $(SIM) $(BUILD)/tests/raft-mutants
 	$(Q)$(SUITE) command sim $(SIM) --seeds $(SEEDS) --from $(or $(SEED),1)
 	$(Q)$(SUITE) command sim-mutants $(BUILD)/tests/raft-mutants
 
-test-programs: all $(UNITS) $(FUZZERS) $(SIM) $(PRELOADS)
+test-programs: all $(SIM) $(PRELOADS) $(if $(UNITS_SAN),san-programs,$(UNITS) $(FUZZERS))
+san-programs:
+	+$(Q)$(sanitized) all units fuzzers $(SAN_BUILD)/tests/planted
 
 # ---- system tests and checks ------------------------------------------------------------------
 ## make system        system tests: real nodes, killed for real (PYTEST_ARGS="-k restart", SEED=)
@@ -282,12 +295,13 @@ test-programs: all $(UNITS) $(FUZZERS) $(SIM) $(PRELOADS)
 PARALLEL = --dist loadgroup -n $(1)
 system:       MARKS := not long or extra
 system-quick: MARKS := quick and not timing
-system-more:  MARKS := not quick and not long
+system-more:  MARKS := (timing or not quick) and not long
 system-long:  MARKS := long
 system-smoke: MARKS := sanitized
 # These tests mostly wait.
-TESTS_AT_ONCE := 6
+TESTS_AT_ONCE := 8
 system-quick: TESTS_AT_ONCE := 4
+system-smoke: TESTS_AT_ONCE := 2
 # GROUP chooses a third of the tests, for the parts of `make test-long`.
 REPAIRS := $(patsubst %,tests/system/cluster/test_%.py,anew bad_days copies damage diagnose \
 	lost_snapshots majority_lost power rejoin restore runbook runbook_alerts second_tries unreadable)
@@ -295,6 +309,7 @@ SYSTEM_TESTS_        := tests/check tests/system
 SYSTEM_TESTS_node    := $(SYSTEM_TESTS_) --ignore tests/system/cluster
 SYSTEM_TESTS_cluster := tests/system/cluster $(REPAIRS:%=--ignore %)
 SYSTEM_TESTS_repairs := $(REPAIRS)
+system-smoke: SYSTEM_TESTS_ = $(shell grep -rl --include=*.py mark.sanitized tests/system)
 CHOSEN_GROUP := $(if $(filter command,$(origin GROUP)),$(GROUP))
 system system-more system-long: $(BUILD)/busybox $(BUILD)/nginx
 $(BUILD)/busybox: # for the tarball's test; installing it would replace the system's BusyBox
@@ -459,9 +474,14 @@ MOVED_TESTS = git ls-tree --name-only $(word 3,$(RELEASES)) tests/system/ | \
 	sed -n 's|^tests/system/test_|:!tests/system/*/test_|p'
 NEW_FILES = set -f; git diff --name-only --no-renames --diff-filter=A $(word 3,$(RELEASES)) -- \
 	$$($(MOVED_TESTS))
-RUFF := $(BUILD)/ruff/bin/ruff
-$(RUFF): # Debian 12 has no package
-	$(Q)/usr/bin/python3 -m venv $(BUILD)/ruff && $(BUILD)/ruff/bin/pip install -q ruff==0.17.8
+# Debian 12 has a package of neither. uv fills a venv in a tenth of pip's time.
+RUFF := $(BUILD)/tools/bin/ruff
+UV   := $(BUILD)/tools/bin/uv
+$(RUFF) $(UV) &:
+	$(Q)/usr/bin/python3 -m venv $(BUILD)/tools && $(@D)/pip install -q ruff==0.17.8 uv==0.14.0
+# venv(python, arguments of pip install): a line of a recipe. It makes the target's folder a venv.
+venv = $(Q)rm -rf $(@D) && $(UV) venv -q --seed --python $(1) $(@D) && $(call venv_install,$(2))
+venv_install = $(UV) pip install -q --python $(@D)/bin/python $(1)
 ruff: $(RUFF)
 	$(Q)files=$$($(NEW_FILES) '*.py') && $(RUFF) check --no-cache $$files && \
 	    $(RUFF) format --no-cache --diff $$files
@@ -488,12 +508,10 @@ docs-check:
 rules-check:
 	$(Q)/usr/bin/python3 -m pytest -q tests/docs/test_rules.py && /usr/bin/python3 tests/docs/rules.py
 ## make san           unit tests and fuzzing under AddressSanitizer and UBSan, in build-san
-## make system-san    the system tests under the same; san-smoke runs a few of them
-san:
-	+$(Q)$(sanitized) units fuzzers $(SAN_BUILD)/tests/planted
-	+$(Q)$(call in_turn,$(sanitized) FUZZ_INPUTS=20000,\
-	    failures-are-found $(if $(SHORT),unit-quick,unit) fuzz-short)
-san-smoke:
+## make system-san    the system tests under the same; san-quick runs a few of them
+san: san-programs
+	+$(Q)$(call in_turn,$(sanitized) FUZZ_INPUTS=20000,failures-are-found unit fuzz-short)
+san-quick:
 	+$(Q)$(sanitized) RESULTS=$(RESULTS) system-smoke
 
 # Leaks, crashes in a teardown and failures that show only once must fail a suite.
@@ -501,4 +519,4 @@ PLANTED     := $(BUILD)/tests/planted
 PLANTED_SRC := tests/fake/planted.c $(call src,tests/unit/lib)
 $(eval $(call program,$(PLANTED),$(PLANTED_SRC),$(LIB_BASE),$(SYS_TEST) $(SYS_BASE)))
 failures-are-found: $(PLANTED)
-	$(Q)$(SUITE) pytest $@ tests/test_suite.py
+	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) tests/test_suite.py

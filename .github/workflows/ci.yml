@@ -23,7 +23,7 @@ jobs:
       - id: list
         run: |
           case $GITHUB_EVENT_NAME in
-          push | pull_request) printf '.ci/run %s\n' lint server clients upgrade san ;;
+          push | pull_request) printf '.ci/run %s\n' lint server clients upgrade ;;
           *) make -s test-long-parts | xargs printf 'make test-long ONLY=%s\n' ;;
           esac | jq -Rnr '"commands=\([inputs])"' >>"$GITHUB_OUTPUT"
 
@@ -35,7 +35,7 @@ jobs:
       matrix:
         command: ${{ fromJSON(needs.plan.outputs.commands) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     container:
       image: node:20-bookworm # Debian 12, as root
       # Tests create namespaces and mounts, leave orphans to be reaped, and keep nodes in /dev/shm.

@@ -5,9 +5,8 @@ SITE_TOOLS := $(abspath $(BUILD))/site-tools
 SITE_ENV   := SITE_OPENAPI=$(abspath $(OPENAPI_JSON)) SITE_TYPESCRIPT=$(SITE_TOOLS)/typescript \
 	SITE_MKDOCS=$(SITE_TOOLS)/python/bin/mkdocs
 
-$(SITE_TOOLS)/python/installed: packaging/site/requirements.txt
-	$(Q)rm -rf $(@D) && /usr/bin/python3 -m venv $(@D)
-	$(Q)$(@D)/bin/pip install -q --no-compile -r $< && touch $@
+$(SITE_TOOLS)/python/installed: packaging/site/requirements.txt | $(UV)
+	$(call venv,/usr/bin/python3,-r $<) && touch $@
 lint-clients-python: $(SITE_TOOLS)/python/installed
 
 $(SITE_TOOLS)/node_modules/.package-lock.json: $(wildcard packaging/site/package*.json)

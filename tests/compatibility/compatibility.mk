@@ -22,8 +22,8 @@ $(RELEASED)/Makefile:
 $(COMPARERS)/installed: tests/compatibility/compatibility.mk | $(GO_ROOT)/bin/go
 	$(Q)/usr/bin/python3 -m venv --system-site-packages $(@D)
 	$(Q)$(@D)/bin/pip install -q --no-compile griffelib==2.5.0
-	$(Q)$(GO_ENV) GOBIN=$(@D)/bin go install github.com/oasdiff/oasdiff@v1.39.0
-	$(Q)$(GO_ENV) GOBIN=$(@D)/bin go install \
+	$(Q)$(GO_BUILD_ENV) GOBIN=$(@D)/bin go install github.com/oasdiff/oasdiff@v1.39.0
+	$(Q)$(GO_BUILD_ENV) GOBIN=$(@D)/bin go install \
 	    golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5
 	$(Q)touch $@
 
@@ -31,7 +31,7 @@ interfaces: SUITE_PYTHON := $(COMPARERS)/bin/python
 interfaces: $(BUILD)/openapi/convert $(COMPARERS)/installed $(JS_DEPS) $(RELEASED)/Makefile
 	$(Q)ln -sfn $(CURDIR)/clients/js/node_modules $(RELEASED)/clients/js/node_modules
 	$(Q)$(GO_ENV) INSI_TEST_RELEASED=$(RELEASED) $(SUITE) pytest $@ $(call PARALLEL,2) \
-	    tests/compatibility $(PYTEST_ARGS)
+	    $(USUAL_MARKS) tests/compatibility $(PYTEST_ARGS)
 
 # The release's drivers and shops, with today's libraries. -mod=mod lets Go raise their versions.
 released-programs: private CLIENTS_BIN := $(RELEASED)/bin
