@@ -27,10 +27,10 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "system"))
 
 import servers
 from chart import OTHER_BUILD, add_row
-from events import Talker
 from steady import ask_for_snapshot, describe_map, drop_page_cache, etcd_put, fill
 
 from bench import add_against, finish
+from events import Talker
 from harness import binaries, maps, processes
 from harness.client import Client, Dropped, expect
 from harness.cluster import Cluster

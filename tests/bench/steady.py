@@ -25,10 +25,10 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "system"))
 
-from events import Talker
 from servers import Etcd
 
 from bench import add_against, finish
+from events import Talker
 from harness import maps
 from harness.client import Client, expect
 from harness.cluster import Cluster
