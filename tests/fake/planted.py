@@ -1,6 +1,5 @@
 """Tests with planted faults, for tests/test_suite.py. Each try adds its seed to the file `tried`."""
 
-import os
 from pathlib import Path
 
 import pytest
@@ -53,15 +52,16 @@ def test_short_flag_without_a_mark(insic):
 
 @pytest.mark.timing
 @pytest.mark.parametrize("number", range(2))
-def test_order_of_one_alone(number):
-    note_process("alone")
+def test_order_of_one_alone(number, pytestconfig):
+    note_process("alone", pytestconfig)
 
 
 @pytest.mark.parametrize("number", range(2))
-def test_order_of_one_among_others(number):
-    note_process("together")
+def test_order_of_one_among_others(number, pytestconfig):
+    note_process("together", pytestconfig)
 
 
-def note_process(kind):
+def note_process(kind, config):
+    """Notes whether this is a process of xdist. Its variables may come from an outer pytest."""
     with Path("order").open("a") as file:
-        print(kind, "PYTEST_XDIST_WORKER" in os.environ, file=file)
+        print(kind, hasattr(config, "workerinput"), file=file)
