@@ -42,8 +42,7 @@ test-clients:
 	$(call suites,$(CLIENT_SUITES))
 
 lint-clients:
-	+$(Q)status=0; for linter in $(CHOSEN_LANGUAGES:%=lint-clients-%); do \
-	    $(SUITE) command $$linter $(submake) $$linter || status=1; done; exit $$status
+	+$(Q)$(call run_linters,$(CHOSEN_LANGUAGES:%=lint-clients-%))
 
 ## make conformance   that suite alone (DRIVERS='python asyncio js go', JOBS=10000, PYTEST_ARGS=)
 conformance: all programs-clients $(if $(SHORT),,$(if $(wildcard $(RELEASE_BUILDS)),old-shops))

@@ -59,9 +59,9 @@ test-more: deps-more
 	        'conformance JOBS=500' 'test-guide DRIVERS=python') \
 	    $(call in_part,server,'failures-are-found SAN=1 BUILD=$(SAN_BUILD)' san-quick \
 	        'unit-timing SAN=1 BUILD=$(SAN_BUILD)' wakeups))
-# What those suites need. One make does all of it, so that it compiles while downloads wait.
+# What those suites need. One make does all of it, with two more jobs for downloads that wait.
 test-tools:
-	+$(Q)$(submake) all $(PRELOADS) $(call in_part,server,test-programs) \
+	+$(Q)$(submake) -j $$(($$(nproc) + 2)) all $(PRELOADS) $(call in_part,server,test-programs) \
 	    $(call in_part,clients upgrade,deps-clients programs-clients) \
 	    $(call in_part,upgrade,releases deps-compatibility)
 
@@ -300,7 +300,7 @@ system-long:  MARKS := long
 system-smoke: MARKS := sanitized
 # These tests mostly wait.
 TESTS_AT_ONCE := 8
-system-quick: TESTS_AT_ONCE := 4
+system-quick: TESTS_AT_ONCE := 6
 system-smoke: TESTS_AT_ONCE := 2
 # GROUP chooses a third of the tests, for the parts of `make test-long`.
 REPAIRS := $(patsubst %,tests/system/cluster/test_%.py,anew bad_days copies damage diagnose \
@@ -429,11 +429,13 @@ soak-programs: all programs-clients deps-clients-python
 ## make check         make lint (formats, linters, documents), and make san. SHORT=1: without
 ##                    clang-tidy's analyzer, and only C files that differ from the last release
 LINTERS   := rules-check docs-check ruff shellcheck format-check console-check cppcheck tidy
+# run_linters(targets): two at a time, because most use only one core
+run_linters = printf '%s\n' $(1) | xargs -P 2 -I % env $(SUITE) command % \
+	$(submake) -k -j $$(nproc) say= %
 check:
 	$(call suites,lint san)
 lint: deps-check
-	+$(Q)status=0; for linter in $(LINTERS); do \
-	    $(SUITE) command $$linter $(submake) -k -j $$(nproc) say= $$linter || status=1; done; exit $$status
+	+$(Q)$(call run_linters,$(LINTERS))
 
 ## make format        rewrite every C file in the project's style
 format:

@@ -33,7 +33,6 @@ def join(three, founder):
     return node
 
 
-@pytest.mark.gate
 def test_writes_after_the_last_snapshot_keep_their_outcomes(three):
     leader = three.wait_leader()
     claims = Claims(three, leader)

@@ -11,7 +11,6 @@ from harness.wait import until
 CONTENT = os.urandom(80 * PIECE)
 
 
-@pytest.mark.gate
 def test_an_upload_outlives_the_leader_unless_it_came_through_that_node(make_three):
     """The one that survives has paused for longer than the other one's time to live."""
     cluster = make_three(limits={"requestTimeout": "5s"})

@@ -167,7 +167,6 @@ def is_empty(client):
 
 
 @pytest.mark.expiry
-@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.parametrize("jobs, rounds", [(JOBS, 2), (4000, 1)])
 def test_every_job_is_done_and_acknowledged_once(three, record_property, jobs, rounds):

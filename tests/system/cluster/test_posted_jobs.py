@@ -118,7 +118,6 @@ class Trial:
         assert not good & set(self.dead()), fault.__name__
 
 
-@pytest.mark.gate
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("rounds", [1, pytest.param(8, marks=pytest.mark.long)])

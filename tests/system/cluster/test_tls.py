@@ -61,6 +61,7 @@ def apart_for_peers(authority):
 CERTIFICATES = [for_servers_alone, signed_by_an_intermediate, apart_for_peers]
 
 
+@pytest.mark.varied
 @pytest.mark.gate
 @pytest.mark.parametrize("make", CERTIFICATES, ids=lambda make: make.__name__)
 def test_nodes_accept_what_the_authority_has_signed(make_cluster, authority, make):

@@ -110,6 +110,7 @@ HARMS = {
 }
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("kind", HARMS)
 def test_a_bad_file_is_named_with_the_last_good_point(past, copy, target, kind):
     (harm, fault), path = HARMS[kind], copy.log_of(past.mistake)

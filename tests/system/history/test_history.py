@@ -139,6 +139,7 @@ def damaged_snapshot(node):
     damage.overwrite(folder(node) / f"{wholes(node)[-1]}.storage.mdb", 5000, b"damage")
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize(
     "harm, found_by",
     [
@@ -201,6 +202,7 @@ def snapshot_of_lost_entries(node):
     shutil.copy(next(folder(node).glob("*.manifest")), folder(node) / "4711.manifest")
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize(
     "harm, reason",
     [(file_in_its_place, "link"), (damaged_manifest, "damaged"), (snapshot_of_lost_entries, "gap")],

@@ -210,6 +210,7 @@ def forget_backup(folder):
             path.unlink()
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize(
     "harm, reason",
     [

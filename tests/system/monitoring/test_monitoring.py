@@ -51,7 +51,9 @@ def promtool(*command):
         ("test", "rules", "tests/monitoring/backups_test.yml"),
         ("test", "rules", "tests/monitoring/clusters_test.yml"),
         ("test", "rules", "tests/monitoring/damage_test.yml"),
-        ("test", "rules", "tests/monitoring/queues_test.yml"),
+        pytest.param(
+            ("test", "rules", "tests/monitoring/queues_test.yml"), marks=pytest.mark.extra
+        ),
         ("test", "rules", "tests/monitoring/rates_test.yml"),
     ],
     ids=["syntax", "alerts", "backups", "clusters", "damage", "queues", "rates"],

@@ -87,6 +87,7 @@ FAULTS = [
 ]
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.__name__)
 @pytest.mark.parametrize("section", ["tls", "tls.peers"])
 def test_a_certificate_that_cannot_be_used_is_named_before_any_worker_starts(

@@ -44,6 +44,7 @@ def kill_with_clean_maps(node):
     node.kill()
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize(
     ("kept", "lost"),
     [("", "xyz"), ("bcd", ""), ("bcdefg", "x")],

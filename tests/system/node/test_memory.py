@@ -117,6 +117,7 @@ def test_a_map_leaves_the_memory_that_another_program_takes(in_memory):
     client.close()
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize(
     ("worker", "call"), [("storage", "set"), ("cacheq", "cache_set"), ("events", "publish")]
 )

@@ -68,6 +68,7 @@ def test_saved_maps_are_verified(cluster, node, is_running):
     until(lambda: damage.counted(node, "map_repairs_total") == 3, "all three are rebuilt")
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("restarts", [False, True], ids=["running", "restarted"])
 @pytest.mark.parametrize("expected", [RIGHT, WRONG], ids=["refused", "accepted"])
 def test_a_wrong_outcome_does_not_survive_in_other_maps(cluster, node, expected, restarts):

@@ -229,6 +229,7 @@ def test_a_full_disk_costs_neither_writes_nor_a_clean_stop(make_cluster, disk_of
     check(node, range(1, 24))
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("worker", ["storage", "cacheq"])
 @pytest.mark.parametrize("when", ["stop", "start"])
 def test_a_worker_that_is_killed_while_it_copies_its_map_loses_nothing(cluster, node, when, worker):

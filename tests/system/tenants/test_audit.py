@@ -183,6 +183,7 @@ def test_a_refused_transaction_has_no_line_and_a_replay_says_so(node, shop):
         assert lines == [line("/delete/prefix", shop.owner.id, answer, outcome, scope=shop.scope)]
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("end", ["timeout", "close", "reset"])
 def test_an_unknown_outcome_has_a_line(make_cluster, tmp_path, end):
     """During a write, the gateway notices a stream that is reset, but no closed HTTP/1 socket."""
