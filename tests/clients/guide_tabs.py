@@ -93,6 +93,13 @@ GO_IMPORTS = """
     "slices"
 """
 
+# Python writes each argument of print by itself, so the lines of two handlers could mix.
+WHOLE_LINES = """
+def print(*words, _print=print, _lock=__import__("threading").RLock(), **options):
+    with _lock:
+        _print(*words, **options)
+"""
+
 
 def name_of(heading: str, number: int) -> str:
     return re.sub(r"\W+", "-", f"{heading} {number}").lower()
@@ -115,7 +122,7 @@ def framed(language: str, code: str) -> str:
 
 def build_python(folder: Path) -> str:
     for name, code in examples_in("python").items():
-        (folder / name).write_text(framed("python", code))
+        (folder / name).write_text(WHOLE_LINES + framed("python", code))
     return shlex.join([PYTHON, "-u", f"{folder}/"])
 
 

@@ -13,6 +13,7 @@ import signal
 import sqlite3
 
 import pytest
+from guide_tabs import WHOLE_LINES
 from test_python import PYTHON
 
 from harness import binaries
@@ -48,7 +49,7 @@ def examples(page, section=None):
 
 def python(*parts, first=CONNECT):
     """The shell command that runs these parts as one program."""
-    return "exec " + shlex.join([PYTHON, "-u", "-c", "\n".join([first, *parts])])
+    return "exec " + shlex.join([PYTHON, "-u", "-c", "\n".join([WHOLE_LINES, first, *parts])])
 
 
 def replaced(example, old, new):
