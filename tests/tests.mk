@@ -59,9 +59,9 @@ test-more: deps-more
 	        'conformance JOBS=500' 'test-guide DRIVERS=python') \
 	    $(call in_part,server,'failures-are-found SAN=1 BUILD=$(SAN_BUILD)' san-quick \
 	        'unit-timing SAN=1 BUILD=$(SAN_BUILD)' wakeups))
-# What those suites need. One make does all of it, with two more jobs for downloads that wait.
+# What those suites need. One make does all of it, so that it compiles while downloads wait.
 test-tools:
-	+$(Q)$(submake) -j $$(($$(nproc) + 2)) all $(PRELOADS) $(call in_part,server,test-programs) \
+	+$(Q)$(submake) all $(PRELOADS) $(call in_part,server,test-programs) \
 	    $(call in_part,clients upgrade,deps-clients programs-clients) \
 	    $(call in_part,upgrade,releases deps-compatibility)
 
@@ -300,7 +300,7 @@ system-long:  MARKS := long
 system-smoke: MARKS := sanitized
 # These tests mostly wait.
 TESTS_AT_ONCE := 8
-system-quick: TESTS_AT_ONCE := 6
+system-quick: TESTS_AT_ONCE := 4
 system-smoke: TESTS_AT_ONCE := 2
 # GROUP chooses a third of the tests, for the parts of `make test-long`.
 REPAIRS := $(patsubst %,tests/system/cluster/test_%.py,anew bad_days copies damage diagnose \

@@ -1,6 +1,5 @@
 """Runs the tests of clients/python against a node, and installs the library as a user would."""
 
-import glob
 import os
 import shutil
 import subprocess
@@ -43,12 +42,9 @@ def test_djangos_own_tests_pass(run, node_in_memory):
     assert "OK (skipped=3)" in output
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("half", range(2))  # they mostly wait, so two processes share them
-def test_the_tests_of_the_library_pass(run, shared_cluster, half):
+def test_the_tests_of_the_library_pass(run, shared_cluster):
     root = shared_cluster.settings.root_token()
-    files = sorted(glob.glob(f"{LIBRARY}/tests/test_*.py"))[half::2]
-    run(PYTHON, "-m", "pytest", *OPTIONS, *files, INSI_API_KEY=root)
+    run(PYTHON, "-m", "pytest", *OPTIONS, f"{LIBRARY}/tests", INSI_API_KEY=root)
 
 
 @pytest.fixture
