@@ -180,8 +180,10 @@ $(BUILD)/tests/unit-supervisor: | $(FAKES)
 
 # Optimizing the tests' own code would take three times as long as compiling it.
 $(BUILD)/obj/tests/unit/%.o: private CFLAGS_ALL += -O0 -U_FORTIFY_SOURCE -Wno-format-truncation
-# Sanitizers would double that time again. They keep checking the product, and the tests' buffers.
-TESTS_SANF := $(if $(SAN),-fno-sanitize=undefined -fno-sanitize-address-use-after-scope \
+# Sanitizers would double that time again. So in the gate they check the tests' own code, and the
+# inline functions in it, only for bad accesses of memory.
+TESTS_SANF := $(if $(and $(SAN),$(UNITS_SAN)),-fno-sanitize=undefined \
+	-fno-sanitize-address-use-after-scope \
 	$(call accepted,--param=asan-instrumentation-with-call-threshold=0))
 $(BUILD)/obj/tests/unit/%.o: private CFLAGS_ALL += $(TESTS_SANF)
 

@@ -144,6 +144,7 @@ PLANTED = [
 
 
 @pytest.mark.extra
+@pytest.mark.long  # no conftest.py of this folder adds it
 @pytest.mark.parametrize(("compare", "files", "before", "after"), PLANTED)
 def test_a_planted_break_is_named(tmp_path, compare, files, before, after):
     folder = Path(*Path(files).parts[:2])

@@ -112,6 +112,7 @@ def test_large_writes_on_a_slow_network(make_three):
     cluster.wait_equal(timeout=60)
 
 
+@pytest.mark.gate
 @pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.timeout(600)

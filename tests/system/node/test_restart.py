@@ -253,7 +253,6 @@ def test_a_day_of_restarts_in_miniature(make_cluster, patience):
 # ---- hung workers
 
 
-@pytest.mark.extra
 @pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.parametrize("worker", WORKERS)
