@@ -24,7 +24,7 @@ from .test_locks import expect_lost
 from .test_streams import wait_equal
 
 JOBS = int(os.environ.get("INSI_TEST_JOBS", "10000"))  # of each library
-ROUNDS = 5 if JOBS > 1000 else 3  # each kills a node, and a worker of each library
+ROUNDS = 5  # each kills a node, and a worker of each library
 BATCH = 200  # pushes in a transaction
 DROPPED = 0.003  # of the answers to writes
 PATIENCE = 120

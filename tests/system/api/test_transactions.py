@@ -251,7 +251,6 @@ def test_the_earliest_refusal_of_all_workers_counts(api):
     expect_refused(run(api, CACHE, CACHE, push, check), 2, 404, "QUEUE_NOT_FOUND")
 
 
-@pytest.mark.varied
 @pytest.mark.parametrize("early, late", [("cacheq", "storage"), ("storage", "cacheq")])
 def test_nobody_reads_half_of_a_transaction(make_cluster, tmp_path, early, late):
     cluster = make_cluster()

@@ -236,7 +236,6 @@ def calls_of(names):
             yield name
 
 
-@pytest.mark.varied
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd's list of calls")
 @pytest.mark.parametrize("forbidden", [[], LANDLOCK, LANDLOCK[2:]], ids=["none", "all", "last"])
 def test_the_filter_of_the_unit_allows_it_and_a_narrower_one_kills_no_worker(

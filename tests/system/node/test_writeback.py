@@ -60,7 +60,6 @@ def on_overlay(node, request):
     node.prefix = disk.enter
 
 
-@pytest.mark.varied
 @pytest.mark.root  # workers refuse core dumps, which also hides their mappings
 @pytest.mark.parametrize(
     "obstacle", [None, "overlayfs", pytest.param("EPERM", marks=pytest.mark.long)]
