@@ -84,7 +84,15 @@ def test_the_search_finds_the_manual_and_each_reference(browser, url):
     assert browser.faults == []
 
 
-@pytest.mark.parametrize("name", ["guide/jobs", "operations/runbook", "api/http/queues"])
+def test_the_link_of_an_alert_opens_its_section(browser: Browser, url: str) -> None:
+    page = browser.open(f"{url}operations/runbook.html#no-leader")
+    page.wait("location.pathname === '/operations/runbook/outages.html'", "the chapter opens")
+    page.wait("document.querySelector(':target')?.id === 'no-leader'", "it shows the section")
+
+
+@pytest.mark.parametrize(
+    "name", ["guide/jobs", "operations/runbook", "operations/runbook/outages", "api/http/queues"]
+)
 def test_a_page_fits_a_phone(browser, url, name):
     page = browser.open(f"{url}{name}.html")
     width, height = PHONE

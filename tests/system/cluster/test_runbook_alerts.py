@@ -12,7 +12,7 @@ from harness import binaries
 from harness.client import expect
 from harness.cluster import Cluster
 from harness.leading import lead
-from harness.manual import Manual, blocks
+from harness.manual import Manual, blocks, chapters
 
 ALERTS = Path(binaries.SOURCE, "monitoring/alerts.yml")
 RUNBOOK = "docs/operations/runbook.md"
@@ -45,21 +45,42 @@ def links(rules: str) -> dict[str, str]:
     return {rule["alert"]: rule["annotations"]["runbook_url"] for rule in group["rules"]}
 
 
+def sections() -> dict[str, str]:
+    """The text of each section of the chapters, by its address from the runbook's first page."""
+    pattern = r'(?ms)^(?:<a id="([\w-]+)"></a>\n\n)?## ([^\n]+)(.*?)(?=^#|^<a id|\Z)'
+    found = {}
+    for name, text in chapters().items():
+        for anchor, heading, body in re.findall(pattern, text):
+            slug = heading.lower().replace(" ", "-").replace("'", "")
+            found[f"runbook/{name}#{anchor or slug}"] = body
+    return found
+
+
+def rows() -> dict[str, tuple[str, str]]:
+    """The link and the symptoms in each row of the runbook's first page, by the row's anchor."""
+    pattern = r'(?m)^\| <a id="([\w-]+)"></a>\[.*?\]\((\S+#\1)\) \| (.*)'
+    found = re.findall(pattern, Path(binaries.SOURCE, RUNBOOK).read_text())
+    return {anchor: (link, symptoms) for anchor, link, symptoms in found}
+
+
+@pytest.mark.gate
+def test_the_first_page_leads_to_each_section() -> None:
+    """Messages name a section only by its title."""
+    assert {link for link, _ in rows().values()} >= set(sections())
+
+
 @pytest.mark.gate
 def test_each_alert_links_to_a_section_with_its_name_and_steps() -> None:
-    text = Path(binaries.SOURCE, RUNBOOK).read_text()
-    pattern = r'(?ms)^(?:<a id="([\w-]+)"></a>\n\n)?### ([^\n]+)(.*?)(?=^#|^<a id|\Z)'
-    sections = {
-        anchor or heading.lower().replace(" ", "-"): body
-        for anchor, heading, body in re.findall(pattern, text)
-    }
+    index, texts = rows(), sections()
     overview = Path(binaries.SOURCE, "docs/operations/monitoring.md").read_text()
     for alert, url in links(ALERTS.read_text()).items():
         page, anchor = url.split("#")
         assert page == f"file:///usr/share/doc/insi/{RUNBOOK}"
+        link, symptoms = index[anchor]
+        assert f"`{alert}`" in symptoms
         for part in (f"`{alert}`", "\n1. ", "```sh", "The problem is resolved when"):
-            assert part in sections[anchor], alert
-        assert f"[`{alert}`](runbook.md#{anchor})" in overview
+            assert part in texts[link], alert
+        assert any(f"[`{alert}`]({to})" in overview for to in (link, f"runbook.md#{anchor}"))
 
 
 def test_an_operator_points_the_links_to_another_copy(tmp_path: Path) -> None:

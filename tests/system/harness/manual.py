@@ -5,8 +5,12 @@ import re
 import shlex
 import signal
 import subprocess
+from pathlib import Path
 
 from . import binaries
+
+DOCS = Path(binaries.SOURCE, "docs")
+RUNBOOK = "operations/runbook.md"
 
 # What the commands of a page find on a machine with the node $NODE: one configuration in /etc/insi,
 # one running node, and the log of that node in the journal. A busy node is not ready for a moment
@@ -22,11 +26,23 @@ journalctl() { cat "$LOG"; }
 """
 
 
-def blocks(heading, document="operations/runbook.md"):
+def chapters() -> dict[str, str]:
+    """The text of each chapter of the runbook, by the name of its file."""
+    return {path.name: path.read_text() for path in sorted(DOCS.glob("operations/runbook/*.md"))}
+
+
+def text_of(document: str) -> str:
+    """The runbook includes its chapters, with their headings one level lower."""
+    text = (DOCS / document).read_text()
+    if document == RUNBOOK:
+        text += re.sub(r"(?m)^(?=#+ )", "#", "".join(chapters().values()))
+    return text
+
+
+def blocks(heading, document=RUNBOOK):
     """The commands of each step below this heading, which may end with a remark in parentheses.
     Headings of the fourth level belong to the section."""
-    with open(os.path.join(binaries.SOURCE, "docs", document), encoding="utf-8") as file:
-        rest = re.split(rf"# {re.escape(heading)}(?: \(.*\))?\n", file.read())[1]
+    rest = re.split(rf"# {re.escape(heading)}(?: \(.*\))?\n", text_of(document))[1]
     section = re.split(r"^#{1,3} ", rest, flags=re.M)[0]
     found = re.findall(r"^ *```sh\n(.*?)^ *```$", section, re.M | re.S)
     return [re.sub(r"\\\n *", "", block).splitlines() for block in found]
@@ -38,7 +54,7 @@ class Manual:
     for programs which would change this machine. folder: where the commands run."""
 
     def __init__(
-        self, cluster, heading, names=None, paths=(), shell="", folder=None, document="operations/runbook.md"
+        self, cluster, heading, names=None, paths=(), shell="", folder=None, document=RUNBOOK
     ):
         self.cluster, self.names = cluster, names or {}
         self.blocks = blocks(heading, document)
