@@ -43,8 +43,8 @@ def blocks(heading, document=RUNBOOK):
     """The commands of each step below this heading, which may end with a remark in parentheses.
     Headings of the fourth level belong to the section."""
     rest = re.split(rf"# {re.escape(heading)}(?: \(.*\))?\n", text_of(document))[1]
-    section = re.split(r"^#{1,3} ", rest, flags=re.M)[0]
-    found = re.findall(r"^ *```sh\n(.*?)^ *```$", section, re.M | re.S)
+    section = re.split(r"^#{1,3} ", rest, flags=re.MULTILINE)[0]
+    found = re.findall(r"^ *```sh\n(.*?)^ *```$", section, re.MULTILINE | re.DOTALL)
     return [re.sub(r"\\\n *", "", block).splitlines() for block in found]
 
 
@@ -89,7 +89,9 @@ class Manual:
         for line in " && ".join(lines).split(" && "):  # each must succeed
             for shown, real in (self.paths | address).items():
                 line = line.replace(shown, real)
-            line = re.sub(r"\bnode\d\b", lambda match: self._named(names, match[0]).id, line.strip())
+            line = re.sub(
+                r"\bnode\d\b", lambda match: self._named(names, match[0]).id, line.strip()
+            )
             words = shlex.split(re.sub(r"^sudo (-u insi )?", "", line), comments=True)
             serves = words[:2] == ["insid", "--as"] and not {"--diagnose", "--resolve"} & set(words)
             if words[0] != "systemctl" and not serves:
