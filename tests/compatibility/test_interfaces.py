@@ -31,7 +31,7 @@ DOCUMENTED = {
     "log event": ("log-events.md", r"`([a-z]+(?:_[a-z]+)+)`"),
     "error type": ("http.md", r"`([A-Z][A-Z_]+)`"),
     "flag of insid": ("configuration.md", r"(?<![\w-])--[a-z][a-z-]+"),
-    "flag of insic": ("insic.md", r"(?<![\w-])--[a-z][a-z-]+"),
+    "flag of insic": ("insic*.md", r"(?<![\w-])--[a-z][a-z-]+"),
 }
 
 
@@ -118,7 +118,8 @@ def generated_clients(old, new):
 def reference(old, new):
     def names(tree):
         for kind, (page, pattern) in DOCUMENTED.items():
-            found = re.findall(pattern, (tree / "docs/reference" / page).read_text(), re.MULTILINE)
+            text = "".join(path.read_text() for path in (tree / "docs/reference").glob(page))
+            found = re.findall(pattern, text, re.MULTILINE)
             assert found, f"{page} has no {kind}"
             yield from (f"{name} is a {kind}" for name in found)
 

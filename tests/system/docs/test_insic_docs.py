@@ -3,12 +3,13 @@
 import os
 import re
 import subprocess
+import sys
 from contextlib import suppress
 
 import pytest
 
 from harness import binaries
-from harness.shell import examples
+from harness.shell import examples, read
 from harness.wait import Timeout, until
 from insic_tool import Tool
 
@@ -48,6 +49,14 @@ def masked(text, key):
     for pattern, name in MASKS:
         text = re.sub(pattern, name, text, flags=re.M)
     return text
+
+
+@pytest.mark.quick
+def test_the_page_of_commands_is_the_help_of_insic():
+    script = os.path.join(binaries.SOURCE, "tests/docs/insic_commands.py")
+    insic = os.path.join(binaries.BUILD, "insic")
+    page = subprocess.check_output([sys.executable, script, insic], text=True)
+    assert read("reference/insic-commands.md") == page, "run `make insic-docs`"
 
 
 @pytest.mark.extra
