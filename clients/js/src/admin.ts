@@ -181,7 +181,8 @@ export class Admin {
 
   /**
    * Creates an API key. No other call ever shows `key`. Beside `scope`, `rights` and `prefix`
-   * cannot be undefined or null.
+   * cannot be undefined or null. A browser may resend the request, so there the call takes its key
+   * back if another one of that name has appeared meanwhile.
    */
   async createKey(name: string, options?: CreateKeyOptions): Promise<{ id: string; key: string }> {
     const names = [...KEY_RESTRICTIONS, "expiresIn", "scope", "limits", "signal"];

@@ -54,6 +54,9 @@ async function* blocksOf(exchange: Exchange, silence: number): AsyncGenerator<Bl
 /**
  * The items of a subscription or a watch, for one `for await` loop. It connects with the first
  * `next()` or `ready()`. From then on it outlasts any outage, and resumes where it left off.
+ *
+ * `signal`, `break` and `close()` end it without an error. It throws if no node accepts it within
+ * `timeout` at first, or if its API key stops being valid.
  */
 export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposable {
   readonly #stop = new AbortController();
