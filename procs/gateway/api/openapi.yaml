@@ -1,6 +1,7 @@
 # The OpenAPI document that /openapi.json serves. A new call needs one block under `paths`, and a
 # line under /transaction if it can be a part of one. tests/system/api/test_openapi.py compares this
 # file with routes.c, the reference and earlier releases. What you add needs an `x-since`.
+# After a change, `make docs-tables` updates the tables of the reference.
 #
 # The build converts it to JSON (packaging/openapi_json.c), and on the way:
 #   - moves each schema that has a `title` to `components`, under that name,
@@ -96,11 +97,20 @@ components:
         - {type: integer, format: int64}
         - &digits {type: string, pattern: '^-?(0|[1-9][0-9]{0,18})$'}
     Seconds: &Seconds {type: number, format: double, minimum: 0}
-    Wait: &Wait {<<: *Seconds, maximum: 60, default: 0, description: 0 in a transaction.}
+    Wait: &Wait
+      <<: *Seconds
+      maximum: 60
+      default: 0
+      description: How long the call may wait. It must be 0 in a transaction.
     Delay: &Delay
       {<<: *Seconds, maximum: 2592000, description: Until the item can be popped., x-since: 0.2.0}
     Lease: &Lease
-      {<<: *Seconds, maximum: 86400, description: How long a consumer has an item., x-since: 0.2.0}
+      <<: *Seconds
+      maximum: 86400
+      x-since: 0.2.0
+      description: >-
+        How long a pop reserves an item for its consumer. A queue's lease applies to pops that name
+        none. With 0, a pop deletes the item at once.
     Duration: &Duration {type: number, format: double, exclusiveMinimum: 0}
     CacheTtl: &CacheTtl
       <<: *Duration
@@ -114,8 +124,9 @@ components:
       x-since: 0.6.0
       type: boolean
       default: false
-      description: A consumer sends this write, so a full cache or quota still has space for it.
-    LockTtl: &LockTtl {<<: *Duration, maximum: 86400, default: 30}
+      description: Marks the write as a consumer's, which may exceed the limits of memory.
+    LockTtl: &LockTtl
+      {<<: *Duration, maximum: 86400, default: 30, description: The time to live of the lock.}
     Exact: &Exact
       {type: boolean, default: false, description: Refuse a sum below 0 instead of storing 0.,
        x-since: 0.2.0}
@@ -335,10 +346,15 @@ components:
       description: Return the bytes of the value as the body, and the other fields as headers.
       schema: {type: boolean}
     KeyInQuery: &KeyInQuery {name: key, in: query, required: true, schema: *Key}
-    PagePrefix: &PagePrefix {name: prefix, in: query, schema: *Prefix}
+    PagePrefix: &PagePrefix
+      name: prefix
+      in: query
+      description: Only keys that begin with this. An empty prefix stands for all keys.
+      schema: *Prefix
     PageLimit: &PageLimit
       name: limit
       in: query
+      description: How many items a page may have.
       schema: &page_limit {type: integer, minimum: 1, maximum: 1000, default: 100}
     PageAfter: &PageAfter
       name: after
@@ -352,9 +368,13 @@ components:
     PageValues: &PageValues
       name: values
       in: query
-      description: List objects with values instead of keys.
+      description: List objects with `key` and `value` instead of keys.
       schema: {type: boolean, default: false}
-    RangeLimit: &RangeLimit {name: limit, in: query, schema: {<<: *page_limit, maximum: 10000}}
+    RangeLimit: &RangeLimit
+      name: limit
+      in: query
+      description: How many keys a page may have.
+      schema: {<<: *page_limit, maximum: 10000}
     RangeFrom: &RangeFrom
       x-since: 0.4.0
       name: from
@@ -375,7 +395,9 @@ components:
       x-since: 0.4.0
       name: details
       in: query
-      description: List objects with the `index` of each key, or the `ttl` of each cache entry.
+      description: >-
+        List objects with `key`, the `index` of its last write, and the size of its value in
+        `bytes`. A cache entry has `ttl` in place of `index`, and a counter has no `bytes`.
       schema: {type: boolean, default: false}
     Topics: &Topics
       name: topic
@@ -1160,8 +1182,15 @@ paths:
               properties:
                 ttl: *LockTtl
                 wait: *Wait
-                owner: {type: string, maxLength: 256, description: For people. It gives no rights.}
-                limit: {<<: *page_limit, default: 1, description: How many may hold the lock.}
+                owner:
+                  type: string
+                  maxLength: 256
+                  description:
+                    A label of up to 256 bytes that shows who holds the lock. It gives no rights.
+                limit:
+                  <<: *page_limit
+                  default: 1
+                  description: How many may hold the lock at once. Above 1, the lock is a semaphore.
       responses:
         <<: *write_results
         '200':
@@ -1306,31 +1335,62 @@ paths:
                       type: object
                       properties:
                         lease: *Lease
-                        max_attempts: {<<: *Count, maximum: 1000000, description: Needs `dead`.}
+                        max_attempts:
+                          <<: *Count
+                          maximum: 1000000
+                          description: >-
+                            An item that has failed this often moves to `dead`, which the same
+                            request must name.
                         dead:
-                          {<<: *Key, description: Gets the items that failed `max_attempts` times.}
+                          <<: *Key
+                          description: The dead-letter queue. The server creates it if necessary.
                         max_leased: {<<: *Count, maximum: 1000000, x-since: 0.7.0,
                                      description: How many jobs may be leased at a time.}
-                        order_by_topic: {type: boolean, x-since: 0.7.0,
-                                         description: An event's topic is its job's order key.}
+                        order_by_topic:
+                          type: boolean
+                          x-since: 0.7.0
+                          description: >-
+                            Later jobs of a consumer group get their event's topic as their order
+                            key.
                         max_length: {<<: *Count, x-since: 0.8.0,
                                      description: A push beyond this many jobs gets 507.}
-                        expire_after: {<<: *Seconds, maximum: 34560000, x-since: 0.8.0,
-                                       description: How long a job may wait. 0 or at least 1.}
-                        rate_limit: {<<: *Count, maximum: 1000000000, x-since: 1.0.0,
-                                     description: How many jobs pops get in any `rate_per`.}
+                        expire_after:
+                          <<: *Seconds
+                          maximum: 34560000
+                          x-since: 0.8.0
+                          description: >-
+                            How long a ready job may wait for a pop: 0, or at least 1 second.
+                        rate_limit:
+                          <<: *Count
+                          maximum: 1000000000
+                          x-since: 1.0.0
+                          description:
+                            How many jobs all pops together get in any `rate_per` seconds.
                         rate_per: {<<: *Seconds, minimum: 0.001, maximum: 2678400, x-since: 1.0.0,
                                    description: The window of `rate_limit`. A limit needs it.}
-                        keep_runs: {<<: *Seconds, maximum: 2678400, x-since: 1.1.0,
-                                    description: How long past runs stay. 0 deletes them.}
+                        keep_runs:
+                          <<: *Seconds
+                          maximum: 2678400
+                          x-since: 1.1.0
+                          description: How long the queue keeps its past runs. 0 deletes them.
                   properties:
-                    paused: &paused {type: boolean, description: Pops find a paused queue empty.,
-                                     x-since: 0.4.0}
-                    create: {type: boolean, default: true, x-since: 0.4.0,
-                             description: Create a queue that is missing.}
+                    paused:
+                      type: boolean
+                      x-since: 0.4.0
+                      description: >-
+                        Pops and peeks find a paused queue empty, and pops with `wait` keep waiting.
+                        Everything else continues.
+                    create:
+                      type: boolean
+                      default: true
+                      x-since: 0.4.0
+                      description: With `false`, a missing queue gets 404 instead of being created.
                     follow_up: *FollowUp
-                    no_dead: {type: boolean, x-since: 0.9.0,
-                              description: Removes `dead` and `max_attempts`.}
+                    no_dead:
+                      type: boolean
+                      x-since: 0.9.0
+                      description:
+                        Removes `dead` and `max_attempts`. The dead letters stay where they are.
                     pause_for: {<<: *Seconds, maximum: 2678400, x-since: 1.0.0,
                                 description: Pauses the queue for at least this long.}
               properties:
@@ -1339,9 +1399,9 @@ paths:
                   maxItems: 16
                   items: {type: string, minLength: 1, maxLength: 481, pattern: '^[^\x00]+$'}
                   description: >-
-                    Makes the queue a consumer group. Each later event of these topics, or prefixes
-                    followed by `*`, also becomes a job. `[]` removes them. To set them you need the
-                    right `subscribe`. A transaction gets 400, and the 101st group of a scope 409.
+                    Makes the queue a consumer group: each later event of these topics, or prefixes
+                    followed by `*`, also becomes a job. `[]` removes them. It needs the right
+                    `subscribe`, and a transaction cannot set it.
                   x-since: 0.5.0
       responses: {<<: *write_results, '404': *NoQueue, '409': *Exists}
   /queue/delete:
@@ -1616,25 +1676,39 @@ paths:
       operationId: listJobs
       x-since: 0.4.0
       tags: [queues]
-      summary: Show items in the order in which they will come
+      summary: List jobs in the order in which they will come
       parameters:
         - *KeyInQuery
-        - {name: state, in: query, schema: {<<: *JobState, default: ready}}
-        - {name: after, in: query, description: The last `next`., schema: {type: string}}
+        - name: state
+          in: query
+          description: Only jobs in this state.
+          schema: {<<: *JobState, default: ready}
+        - name: after
+          in: query
+          description: The `next` of the previous page, of the same queue and state.
+          schema: {type: string}
         - *PageLimit
-        - {name: values, in: query, schema: {type: boolean, default: true}}
-        - {name: max_bytes, in: query, description: Leave larger values out., schema: *Count}
+        - name: values
+          in: query
+          description: With `false`, no job has `value` or `headers`.
+          schema: {type: boolean, default: true}
+        - name: max_bytes
+          in: query
+          description: Jobs with more `bytes` have no `value` or `headers`.
+          schema: *Count
         - name: job
           in: query
-          description: Only this job, in whichever state. Not together with `state` or `after`.
+          description: >-
+            Only this job, in whichever state. The list is empty if the queue does not have it. Not
+            together with `state`, `after` or `order_key`.
           schema: *Job
         - *Consistency
         - *Prefer
         - name: order_key
           in: query
           description: >-
-            Only the jobs of this key, the holder first. They are in any state unless `state` is
-            sent. Older releases ignore it, unless the request is strict.
+            Only the jobs of this order key: its holder, then the blocked ones, then dead letters.
+            They are in any state unless you send `state`.
           schema: *OrderKey
           x-since: 0.8.0
       responses:
@@ -1655,25 +1729,46 @@ paths:
                       required: [bytes, attempts]
                       properties:
                         job: *Job
-                        state: {<<: *JobState, description: Only with `job` or `order_key`.}
+                        state: {<<: *JobState,
+                                description: Only if the request has `job` or `order_key`.}
                         value: *Value
                         encoding: *Encoding
-                        bytes: {<<: *Count, description: The size of the value.}
-                        attempts: *Count
+                        bytes: {<<: *Count,
+                                description: 'The size of the value, without the headers.'}
+                        attempts:
+                          <<: *Count
+                          description: >-
+                            How often it was handed out, without attempts that were given back. A
+                            dead letter shows those of its last queue.
                         priority: *Priority
                         unique: *Unique
                         order_key: *OrderKey
                         headers: *JobHeaders
                         batch: *BatchName
-                        age: {<<: *Seconds, description: Since the push.}
-                        due: {<<: *Seconds, description: Until the lease or delay ends.}
-                        expiry_delay: {<<: *Seconds, description: Until `expire_after` counts.,
-                                       x-since: 0.10.0}
-                        held: {<<: *Seconds, description: Since the lease began., x-since: 0.5.0}
-                        consumer: *consumer
-                        suspect: *suspect
-                        error: {type: string, description: Why the last attempt failed.}
-                        from: {<<: *Key, description: The queue that a dead letter came from.}
+                        age: {<<: *Seconds, description: Seconds since the push.}
+                        due: {<<: *Seconds, description: Seconds until its lease or delay ends.}
+                        expiry_delay: {<<: *Seconds, x-since: 0.10.0,
+                                       description: Seconds until `expire_after` begins to count.}
+                        held:
+                          <<: *Seconds
+                          x-since: 0.5.0
+                          description: >-
+                            Seconds since the pop of a leased job, however often its lease was
+                            extended.
+                        consumer:
+                          <<: *consumer
+                          description: >-
+                            Who has leased the job. A dead letter shows who had its last lease, if
+                            that ran out and there was space for the name.
+                        suspect: {<<: *suspect,
+                                  description: Whether the job may have killed a consumer.}
+                        error: {type: string,
+                                description: 'Why the last attempt failed, if that is known.'}
+                        from:
+                          <<: *Key
+                          description: >-
+                            The queue that a dead letter came from, unless that is outside the API
+                            key's prefix.
         '404': *NoQueue
   /queue/runs:
     get:
@@ -1709,15 +1804,34 @@ paths:
                         job: *Job
                         outcome:
                           type: string
+                          description: What has happened to the job.
                           enum: [failed, completed, dead, expired, removed, moved, cancelled]
-                        attempt: {<<: *Count, description: 0 if no pop has got the job.}
-                        consumer: {type: string, description: Who had the attempt.}
-                        error: {type: string, description: Why the attempt has failed.}
-                        ended_ago: {<<: *Seconds, description: Since the run has ended.}
-                        held: {<<: *Seconds, description: From its pop to its end.}
-                        age: {<<: *Seconds, description: Since the push.}
+                        attempt:
+                          <<: *Count
+                          description: >-
+                            The `attempt` of its last pop, or 0. A job that leaves without a lease
+                            shows its `attempts`.
+                        consumer: {type: string,
+                                   description: 'Who had that attempt, if the pop gave a name.'}
+                        error:
+                          type: string
+                          description: >-
+                            The error of `failed` or `dead`. It is missing in `dead` if memory was
+                            too full for it.
+                        ended_ago: {<<: *Seconds, description: Seconds since the run ended.}
+                        held:
+                          <<: *Seconds
+                          description: >-
+                            Seconds from the pop, or from an extend of a lease that had ended, to
+                            the end of the running lease. It is missing for `dead` and for a
+                            removal.
+                        age: {<<: *Seconds, description: Seconds since the push.}
                         value: *Value
-                        preview: {<<: *Value, description: In place of `value` and `headers`.}
+                        preview:
+                          <<: *Value
+                          description: >-
+                            The first 1024 bytes, in place of a large `value` and `headers`. A text
+                            ends with a whole character.
                         encoding: *Encoding
                         bytes: {<<: *Count, description: The size of the whole value.}
                         headers: *JobHeaders
@@ -1730,7 +1844,7 @@ paths:
       <<: *read
       operationId: getQueueLength
       tags: [queues]
-      summary: Count the items that are available, leased, delayed and blocked
+      summary: Count the items that are ready, leased, delayed and blocked
       responses:
         <<: *errors
         '200':
@@ -1739,32 +1853,68 @@ paths:
             application/json:
               schema: &QueueLength
                 title: QueueLength
+                description: A transaction gets none of the fields from `pushed` on.
                 type: object
                 required: [key, length, leased, delayed]
                 properties: &queue_length
                   key: *Key
-                  length: *Count
-                  leased: {<<: *Count, x-since: 0.2.0}
-                  delayed: {<<: *Count, x-since: 0.2.0}
-                  blocked: {<<: *Count, x-since: 0.7.0}
-                  oldest: {<<: *Seconds, description: The longest wait in any priority.,
-                           x-since: 0.4.0}
-                  oldest_blocked: {<<: *Seconds, description: The wait of the first blocked item.,
-                                   x-since: 0.8.0}
-                  paused: *paused
-                  pause_for: {<<: *Seconds, description: What is left of it., x-since: 1.0.0}
-                  resumes_in: {<<: *Seconds, x-since: 1.0.0,
-                               description: Until `rate_limit` and `pause_for` allow the next job.}
-                  pushed: &queue_counter
-                    {<<: *Count, description: Not in a transaction., x-since: 0.10.0}
-                  completed: *queue_counter
-                  failed: *queue_counter
-                  last_completed: {<<: *Seconds, description: Since the last completion.,
-                                   x-since: 0.10.0}
-                  run_seconds: {<<: *Seconds, description: The sum of all `timed_runs`.,
-                                x-since: 0.10.0}
-                  timed_runs: *queue_counter
-                  waiting: {<<: *Count, description: Pops that wait now., x-since: 0.10.0}
+                  length: {<<: *Count,
+                           description: 'The queue''s ready items, which can be popped now.'}
+                  leased: {<<: *Count, x-since: 0.2.0, description: Items that consumers hold.}
+                  delayed: {<<: *Count, x-since: 0.2.0, description: Items that become ready later.}
+                  blocked:
+                    <<: *Count
+                    x-since: 0.7.0
+                    description: Items that wait for an earlier one with the same order key.
+                  oldest:
+                    <<: *Seconds
+                    x-since: 0.4.0
+                    description:
+                      Seconds for which the first ready item of any priority has been ready, or 0.
+                  oldest_blocked:
+                    <<: *Seconds
+                    x-since: 0.8.0
+                    description: Seconds for which the first blocked item has been blocked, or 0.
+                  paused: {type: boolean, x-since: 0.4.0,
+                           description: Whether the setting `paused` is on.}
+                  pause_for:
+                    <<: *Seconds
+                    x-since: 1.0.0
+                    description: Seconds that are left of a timed pause, if there is one.
+                  resumes_in:
+                    <<: *Seconds
+                    x-since: 1.0.0
+                    description: >-
+                      Seconds until `rate_limit` and `pause_for` allow the next job, if it has to
+                      wait.
+                  pushed:
+                    <<: *Count
+                    x-since: 0.10.0
+                    description: >-
+                      New jobs, also from events. Merged pushes, moved jobs and dead letters do not
+                      count.
+                  completed:
+                    <<: *Count
+                    x-since: 0.10.0
+                    description:
+                      Jobs that were acked, popped without a lease, or removed as `completed`.
+                  failed:
+                    <<: *Count
+                    x-since: 0.10.0
+                    description:
+                      Attempts that ended with a nack that counts, or whose lease ran out.
+                  last_completed:
+                    <<: *Seconds
+                    x-since: 0.10.0
+                    description: Seconds since the last completion, if there was one.
+                  run_seconds: {<<: *Seconds, x-since: 0.10.0,
+                                description: The total time from pop to ack of all `timed_runs`.}
+                  timed_runs: {<<: *Count, x-since: 0.10.0,
+                               description: Acks that came before the end of their lease.}
+                  waiting:
+                    <<: *Count
+                    x-since: 0.10.0
+                    description: Pops that wait now, at all nodes. A busy worker has none.
                   ignored: *Ignored
         '404': *NoQueue
   /queue/peek:
@@ -2010,7 +2160,7 @@ paths:
       responses:
         <<: *errors
         '200':
-          description: A stream that lasts. The schema is that of each of its messages.
+          description: A stream. The schema is that of each of its messages.
           headers: &stream_headers {<<: *read_headers, Ping-Interval: *PingInterval}
           content:
             text/event-stream:
@@ -2084,10 +2234,16 @@ paths:
       description: Needs either `prefix` or `key`. Without `after`, the state comes first.
       parameters:
         - *PagePrefix
-        - {name: key, in: query, schema: *Key}
-        - {name: of, in: query, schema: *Kind}
-        - {name: after, in: query, description: Resume here., schema: *Index}
-        - {name: values, in: query, schema: {type: boolean, default: true}}
+        - {name: key, in: query, description: 'One key, in place of `prefix`.', schema: *Key}
+        - {name: of, in: query, description: The kind of data to watch., schema: *Kind}
+        - name: after
+          in: query
+          description: Resume after this index. Without it, the state comes first.
+          schema: *Index
+        - name: values
+          in: query
+          description: With `false`, changes have only keys.
+          schema: {type: boolean, default: true}
         - *LastEventId
         - *Ping
         - *Consistency
@@ -2098,7 +2254,7 @@ paths:
           description: A WebSocket, if the request asks for it. Each text frame is a `WatchFrame`.
           headers: *stream_headers
         '200':
-          description: A stream that lasts. The schema is that of each of its messages.
+          description: A stream. The schema is that of each of its messages.
           headers: *stream_headers
           content:
             text/event-stream:
@@ -2316,8 +2472,9 @@ paths:
                     properties:
                       call: {type: string, description: 'A path, with its query for a GET.'}
                       body: {type: object, description: The body of a POST.}
-                      idempotency_key: {type: string, description: As `Idempotency-Key`.}
-                      slot: {type: string, description: As `Idempotency-Slot`.}
+                      idempotency_key: {type: string,
+                                        description: The text of the header `Idempotency-Key`.}
+                      slot: {type: string, description: The text of the header `Idempotency-Slot`.}
       responses:
         <<: *post_errors
         '200':
