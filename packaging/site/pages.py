@@ -26,7 +26,6 @@ WEIGHTS = {
     "operations/": 2,
     "reference/configuration": 2,  # many pages name a setting, and this one defines it
     "reference/limits": 2,
-    "changelog-old": 0.05,
     "api/": 0.2,
     "internals/": 0.2,
     "repository/clients/clients.mk": 0.05,
