@@ -339,17 +339,30 @@ def test_the_reference_has_the_same_calls(operations):
 
 
 def test_it_has_the_fields_parameters_and_errors_that_the_reference_shows(operations):
+    """Handwritten rows show JSON and queries. Generated rows have each name in backticks."""
+
     def quoted(cell):
         return set(re.findall(r'[{,]"(\w+)"', cell))
 
-    for call, (*request, response) in reference_calls():
-        operation, request = operations[call], " ".join(request)
-        assert quoted(request) <= all_fields(body(operation)), call
-        assert set(re.findall(r"[?&](\w+)=", request)) <= parameters(operation, "query"), call
-        assert quoted(response) <= all_fields(success(operation)), call
+    def listed(cell):
+        return set(re.findall(r"`([a-z_]+)`", cell))
+
+    compared = set()
+    for call, (*cells, response) in reference_calls():
+        operation, request = operations[call], " ".join(cells)
+        fields, query = all_fields(body(operation)), parameters(operation, "query")
+        assert quoted(request) <= fields, call
+        assert set(re.findall(r"[?&](\w+)=", request)) <= query, call
+        shown = quoted(response)
+        if cells[0] == operation["summary"]:  # a generated row
+            assert listed(cells[1]) <= fields | query, call
+            shown = listed(response)
+        assert shown <= all_fields(success(operation)), call
+        compared |= shown
         for status, name in re.findall(r"\b([45]\d\d) ([A-Z_]{4,})", response):
             schema = openapi.json_schema(operation["responses"][status])
             assert name in openapi.choices(schema, "error_type"), call
+    assert compared >= {"new_length", "key_name"}, "a kind of row is no longer understood"
 
 
 # ---- insic's lists of fields
