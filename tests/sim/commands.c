@@ -170,9 +170,9 @@ static bool sim_script_elect(struct sim_world *world, struct sim_node *node,
 static void sim_script_refusal(struct sim_world *world, const struct sim_node *node,
                                enum raft_refusal refusal)
 {
-    static const char *const names[] = {"taken",   "not leader",   "stale term",
-                                        "busy",    "transferring", "not ready",
-                                        "invalid", "no quorum",    "behind"};
+    static const char *const names[] = {"taken",        "not leader", "stale term", "busy",
+                                        "transferring", "not ready",  "invalid",    "no quorum",
+                                        "behind",       "unconfirmed"};
     if (refusal != RAFT_TAKEN)
         sim_trace(world, "  %lu refuses: %s", node->id, names[refusal]);
 }

@@ -249,6 +249,20 @@ def test_a_leader_that_is_removed_hands_over_first(make_three):
     work.check(rest)
 
 
+@pytest.mark.gate
+def test_a_removal_waits_for_answers_of_the_voters_that_remain(make_three):
+    """With this election timeout, the leader counts a dead node as active throughout the test."""
+    three = make_three(raft={"electionTimeout": "1m"}, limits=SHORT)
+    leader = three.wait_leader()
+    living, dead = three.followers(leader)
+    dead.kill()
+    with closing(leader.root()) as client:
+        refusal = expect(client.remove(living.id), 409, "CONFLICT")
+        assert "the voters that answer are no majority" in refusal.json["message"]
+        expect(client.remove(dead.id), 200)
+    three.wait_voters([leader.id, living.id], leader)
+
+
 @pytest.mark.extra
 def test_a_fourth_node_joins_by_itself(make_cluster):
     cluster = make_cluster(4, limits=PATIENT)

@@ -1,0 +1,116 @@
+/* test_removal.c - an operator's removal in drawn situations: right after an election, and with
+ * peers that have died a moment ago, or that answer late. It begins if and only if a majority of
+ * the remaining voters lives. */
+#include <criterion/criterion.h>
+
+#include "base/rng.h"
+#include "tests/unit/core/node.h"
+#include "tests/unit/lib/rounds.h"
+
+#define VOTERS_MAX 7
+#define BEATS_PER_TIMEOUT (NODE_TIMEOUT_NS / NODE_HEARTBEAT_NS)
+
+struct peer {
+    bool is_dead;
+    unsigned stalled_beats;         /* it answers after so many more heartbeats */
+    struct raft_message on_its_way; /* its answer to the last heartbeat; from 0: none */
+};
+
+struct world {
+    struct rng rng;
+    struct node node;
+    unsigned voters;
+    struct peer peers[VOTERS_MAX + 1]; /* by id; the leader has the id 1 */
+};
+
+/* Each answer takes until the next heartbeat, so one may arrive after its sender's death. */
+static void beat(struct world *world)
+{
+    struct node *node = &world->node;
+    for (uint64_t id = 2; id <= world->voters; id++) {
+        struct peer *peer = &world->peers[id];
+        if (peer->on_its_way.from != 0)
+            cr_assert_eq(node_receive(node, &peer->on_its_way), 0);
+        peer->on_its_way.from = 0;
+    }
+    node_wait(node, NODE_HEARTBEAT_NS);
+    for (uint32_t i = 0; i < node->update.message_count; i++) {
+        const struct raft_message *sent = &node->update.messages[i];
+        struct peer *peer = &world->peers[sent->to];
+        if (sent->kind != RAFT_MESSAGE_APPEND || peer->is_dead)
+            continue;
+        if (peer->stalled_beats > 0) {
+            peer->stalled_beats--;
+            continue;
+        }
+        peer->on_its_way = node_message(RAFT_MESSAGE_APPEND_REPLY, sent->to, sent->term);
+        peer->on_its_way.append_reply.ok = true;
+        peer->on_its_way.append_reply.match = raft_last_index(node->raft);
+        peer->on_its_way.append_reply.round = sent->append.round;
+        peer->on_its_way.append_reply.sent_ns = sent->append.sent_ns;
+    }
+}
+
+/* Kills up to a minority, so that the leader stays. */
+static void draw_deaths(struct world *world)
+{
+    for (uint64_t left = rng_below(&world->rng, (world->voters + 1) / 2); left > 0; left--) {
+        for (uint64_t beats = rng_below(&world->rng, BEATS_PER_TIMEOUT); beats > 0; beats--)
+            beat(world);
+        world->peers[rng_between(&world->rng, 2, world->voters)].is_dead = true;
+    }
+    for (uint64_t beats = rng_below(&world->rng, 3); beats > 0; beats--)
+        beat(world);
+}
+
+static bool leaves_a_majority(const struct world *world, uint64_t removed)
+{
+    unsigned living = 0;
+    for (uint64_t id = 1; id <= world->voters; id++)
+        living += id != removed && !world->peers[id].is_dead;
+    return living > (world->voters - 1) / 2;
+}
+
+/* Asks again after each heartbeat, as admin_changes.c does. */
+static enum raft_refusal remove_voter(struct world *world, uint64_t id)
+{
+    struct node *node = &world->node;
+    node->now_ns++;
+    const uint64_t asked_ns = node->now_ns;
+    for (unsigned beats = 0; beats < 2 * BEATS_PER_TIMEOUT; beats++) {
+        const struct raft_event event = {.kind = RAFT_EVENT_CHANGE,
+                                         .now_ns = node->now_ns,
+                                         .change = {RAFT_CHANGE_REMOVE, id, asked_ns}};
+        cr_assert_eq(raft_step(node->raft, &event, &node->update), 0);
+        if (node->update.refusal != RAFT_REFUSED_UNCONFIRMED)
+            break;
+        beat(world);
+        node->update.refusal = RAFT_REFUSED_UNCONFIRMED;
+    }
+    return node->update.refusal;
+}
+
+Test(removal, begins_exactly_if_a_majority_of_the_remaining_voters_lives)
+{
+    unsigned refused = 0;
+    for (unsigned seed = 1; seed <= rounds(2000, 100000); seed++) {
+        struct world world = {0};
+        rng_init(&world.rng, seed);
+        world.voters = (unsigned)rng_between(&world.rng, 2, VOTERS_MAX);
+        node_new(&world.node, world.voters);
+        node_start(&world.node);
+        node_lead(&world.node);
+        beat(&world);
+        draw_deaths(&world);
+        world.peers[rng_between(&world.rng, 2, world.voters)].stalled_beats =
+            (unsigned)rng_below(&world.rng, BEATS_PER_TIMEOUT / 4);
+
+        const uint64_t id = rng_between(&world.rng, 1, world.voters);
+        const bool is_safe = leaves_a_majority(&world, id);
+        cr_assert_eq(remove_voter(&world, id), is_safe ? RAFT_TAKEN : RAFT_REFUSED_QUORUM,
+                     "seed %u", seed);
+        refused += !is_safe;
+        node_free(&world.node);
+    }
+    cr_assert_gt(refused, 50);
+}
