@@ -106,6 +106,15 @@ def test_a_pid_that_another_program_has_got_is_left_alone(script):
         assert (script.call("status"), script.call("stop"), other.poll()) == (1, 0, None)
 
 
+def test_the_first_node_of_three_has_started_while_it_waits_for_the_others(script, capfd):
+    for _ in range(2):
+        script.cluster.settings.add_node(script.cluster.ports)
+    script.cluster.rewrite()
+    script.write(NODE="node0")
+    assert script.call("start") == 0
+    assert "still starting" not in capfd.readouterr().out
+
+
 def test_a_node_that_cannot_start_is_reported_at_once(script):
     script.write(NODE="node7")
     assert script.call("start") == 1
