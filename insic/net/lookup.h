@@ -5,7 +5,8 @@
  * lookups run in threads that outlive a request, and the first use of one name begins them all.
  *
  * A result is renewed after a minute, or after a failed request. If that takes long, or the name
- * servers fail, the last result still counts. A name without addresses is left to libcurl.
+ * servers fail, the last result still counts. A name that is no longer known keeps its addresses
+ * until a request fails. A name without addresses is left to libcurl.
  *
  * The functions are thread-safe, work after a fork, and do nothing for a lookup that is NULL.
  */

@@ -37,6 +37,10 @@ class Resolver:
         conf = insic.write("resolv.conf", "".join(f"nameserver {host}\n" for host in self.hosts))
         self.prefix = "--mount", "sh", "-ec", 'mount --bind "$0" /etc/resolv.conf; exec "$@"', conf
 
+    def use_sources(self, hosts):
+        conf = self.insic.write("nsswitch.conf", f"passwd: files\nhosts: {hosts}\n")
+        self.prefix += "sh", "-ec", 'mount --bind "$0" /etc/nsswitch.conf; exec "$@"', conf
+
     def start(self, *words):
         return self.insic.start(*self.prefix, INSIC, *words, executable="unshare")
 
@@ -121,6 +125,20 @@ def test_the_last_address_counts_while_the_name_servers_fail(resolver, code):
             resolver.names.clear()
             count = len(server.asked)
             until(lambda: len(server.asked) > count + 3, "further requests arrive")
+
+
+@pytest.mark.long
+@pytest.mark.root
+def test_a_lock_outlasts_an_outage_that_a_later_source_reports_as_no_name(cluster, node, resolver):
+    """Red Hat has `myhostname` after `dns`. The command outlasts the minute between two lookups."""
+    resolver.use_sources("dns files")
+    flags = "--config", cluster.config_path, "--root", *endpoints(port_of(cluster), NAMES[:1])
+    command = "sh", "-c", "echo began >&2; sleep 75"
+    with resolver.start(*flags, "lock", "l", "--ttl", "9s", "--", *command) as running:
+        running.wait_error("began")
+        resolver.first.otherwise = resolver.second.otherwise = SERVER_FAILURE
+        resolver.names.clear()
+        assert running.end(timeout=120).status == 0
 
 
 @pytest.mark.slow
