@@ -2,6 +2,7 @@
 #include "shm/records/queue_rate.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/bytes.h"
 #include "base/error.h"
@@ -31,7 +32,7 @@ static void queue_rate_add(struct queue_rate *rate, struct queue_rate_group adde
         if (group.last_ms > added.last_ms) /* a stamp must not shorten a wait */
             added.last_ms = group.last_ms;
         if (queue_rate_slot(rate, group.last_ms) == queue_rate_slot(rate, added.last_ms))
-            added.count += group.count;
+            added.count += MIN(group.count, UINT32_MAX - added.count);
         else if (added.last_ms - group.last_ms < rate->per_ms)
             rate->groups[kept++] = group;
     }

@@ -165,6 +165,14 @@ static struct queue_view draw_queue(struct rng *rng)
     return queue;
 }
 
+/* A count of 0 would end the list of groups. */
+Test(queue_record, the_count_of_a_group_saturates)
+{
+    struct queue_rate rate = {10, 1500, 1, {{70, UINT32_MAX}}};
+    queue_rate_count(&rate, 70);
+    cr_assert_eq(rate.groups[0].count, UINT32_MAX);
+}
+
 Test(queue_record, drawn_records_are_written_and_read_as_in_1_0_0)
 {
     struct rng rng = {108};
