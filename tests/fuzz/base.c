@@ -202,6 +202,9 @@ static void give_points(void (*add)(struct slice seed))
     add(slice_text("4711"));
     add(slice_text("2027-01-31T09:30:00Z"));
     add(slice_text("2028-02-29 23:59:59.123456-09:30"));
+    add(slice_text("Sun Jan 31 10:30:00 PM CET 2027"));
+    add(slice_text("Sun, 31 Jan 2027 10:30:00 +0100"));
+    add(slice_text("Sun 2027-01-31 09:30 am UTC"));
 }
 
 static char archive_folder[] = "/tmp/insi-fuzz-XXXXXX";

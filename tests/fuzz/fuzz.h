@@ -11,6 +11,9 @@
 #include "base/buf.h"
 #include "base/check.h"
 
+/* An input of a target with this suffix takes a millisecond, so mutate.c tries a hundredth. */
+#define FUZZ_SLOW "-slow"
+
 struct fuzz_target {
     const char *name;
     void (*try_input)(struct slice input); /* a failed CHECK is a finding */

@@ -10,6 +10,7 @@
 #include "procs/gateway/json/job_headers.h"
 #include "procs/gateway/json/parse.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/spelling.h"
 #include "procs/gateway/streams/websocket.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -371,7 +372,23 @@ static void give_forms(void (*add)(struct slice seed))
                    "Content-Type: a/b\r\n\r\n\r\n--x;\r\n\r\n--x;y--after"));
 }
 
-const struct fuzz_target fuzz_targets[] = {{"body", try_body, give_bodies},
+/* The rule for warnings must cover each name that the rule for refusals matches. */
+static void try_spelling(struct slice input)
+{
+    static const char *const names[] = {"max_length", "delay", "keep_runs", NULL};
+    const char *suggested = spelling_suggest(input, names);
+    for (const char *const *name = names; *name; name++)
+        CHECK(suggested || !spelling_is_near(input, *name));
+}
+
+static void give_spellings(void (*add)(struct slice seed))
+{
+    static const char *const texts[] = {"max_lenght", "Delay", "keep-run"};
+    give_texts(texts, COUNT(texts), add);
+}
+
+const struct fuzz_target fuzz_targets[] = {{"spelling", try_spelling, give_spellings},
+                                           {"body", try_body, give_bodies},
                                            {"headers", try_headers, give_headers},
                                            {"members", try_members, give_bodies},
                                            {"chunks", try_chunks, give_chunks},

@@ -192,7 +192,8 @@ int main(int argc, char **argv)
         else if (replay != NULL)
             try_number(strtoull(number, NULL, 10));
         else
-            for (uint64_t i = 0; i < inputs; i++)
+            for (uint64_t i = 0; i < (strstr(running->name, FUZZ_SLOW) ? inputs / 100 : inputs);
+                 i++)
                 try_number(i);
         drop_seeds();
     }

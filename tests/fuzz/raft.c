@@ -1,5 +1,7 @@
 /* raft.c - what comes from other nodes and from the disk. */
 #include <fcntl.h>
+#include <netinet/in.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -13,6 +15,8 @@
 #include "procs/raft/history/rescue_source.h"
 #include "procs/raft/members/recovery_id.h"
 #include "procs/raft/peers/peer_append.h"
+#include "procs/raft/peers/peer_probe.h"
+#include "procs/raft/peers/peer_socket.h"
 #include "procs/raft/start/marks.h"
 #include "procs/raft/start/rescue_mark.h"
 #include "procs/raft/wal/wal_end_record.h"
@@ -111,6 +115,54 @@ static void give_handshakes(void (*add)(struct slice seed))
         add(buf_slice(&frame));
     }
     buf_fini(&frame);
+}
+
+/* ---- what any server may answer to a probe ---- */
+
+static int probed_fd = -1;
+
+static void *answer_probe(void *arg)
+{
+    const struct slice *answer = arg;
+    char hello[4096];
+    const int fd = accept(probed_fd, NULL, NULL);
+    CHECK(fd >= 0);
+    (void)send(fd, answer->data, answer->len, MSG_NOSIGNAL); /* the probe may have left */
+    (void)shutdown(fd, SHUT_WR);
+    while (read(fd, hello, sizeof(hello)) > 0)
+        continue;
+    close(fd);
+    return NULL;
+}
+
+/* No fixed answer can complete enough of a TLS handshake, so only a greeting counts. */
+static void try_probe(struct slice input)
+{
+    static struct peer_sockaddrs address;
+    uint8_t nonce[PEER_NONCE_BYTES];
+    uint32_t version, level;
+    pthread_t server;
+    if (probed_fd < 0) {
+        struct peer_sockaddr *at = address.list;
+        CHECK(peer_address_read("127.0.0.1:1", &address) == 0);
+        ((struct sockaddr_in *)&at->storage)->sin_port = 0;
+        CHECK(peer_socket_listen(at, &probed_fd) == 0 && fcntl(probed_fd, F_SETFL, 0) == 0);
+        CHECK(getsockname(probed_fd, (struct sockaddr *)&at->storage, &at->len) == 0);
+    }
+    CHECK(pthread_create(&server, NULL, answer_probe, &input) == 0);
+    const bool is_greeting = input.len >= PEER_GREETING_BYTES &&
+                             peer_decode_greeting(input.data, nonce, &version, &level) != E_INVALID;
+    CHECK(peer_probe_finds_node(address.list) == is_greeting);
+    CHECK(pthread_join(server, NULL) == 0);
+}
+
+static void give_probe_answers(void (*add)(struct slice seed))
+{
+    /* A ServerHello of TLS 1.2, with a random of zeros and ECDHE-RSA-AES128-GCM-SHA256. */
+    static const uint8_t hello[47] = {22, 3, 3, 0, 42, 2, 0, 0, 38, 3, 3, [44] = 0xc0, 0x2f};
+    add(slice_of(hello, sizeof(hello)));
+    add(slice_text("HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"));
+    give_handshakes(add);
 }
 
 /* ---- APPEND: the linker replaces wal_read by a log with the decoded entries ---- */
@@ -602,6 +654,7 @@ static void give_marks(void (*add)(struct slice seed))
 
 const struct fuzz_target fuzz_targets[] = {{"peer-message", try_message, give_messages},
                                            {"handshake", try_handshake, give_handshakes},
+                                           {"probe" FUZZ_SLOW, try_probe, give_probe_answers},
                                            {"append", try_append, give_appends},
                                            {"frame", try_frame, give_messages},
                                            {"records", try_records, give_records},
