@@ -2,11 +2,13 @@ package insi
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"net/url"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -34,7 +36,30 @@ func locate(urls []string) (location, error) {
 	if err == nil && len(urls) > 0 && len(l.endpoints) == 0 {
 		err = l.addAll(endpointsFromEnv())
 	}
+	if err == nil && l.token != "" {
+		err = l.checkUnderTest()
+	}
 	return l, err
+}
+
+// checkUnderTest refuses another cluster than that of insic test, which cannot redirect a URL that
+// comes from a file. With its token, such a URL would work.
+func (l *location) checkUnderTest() error {
+	if os.Getenv("INSI_TEST_ROOT") == "" || os.Getenv("INSI_TEST_ANY_URL") == "1" {
+		return nil
+	}
+	var own location
+	if err := own.addAll(endpointsFromEnv()); err != nil {
+		return err
+	}
+	for _, node := range l.endpoints {
+		numeric := strings.Replace(node, "//localhost:", "//127.0.0.1:", 1)
+		if !slices.Contains(own.endpoints, node) && !slices.Contains(own.endpoints, numeric) {
+			return errors.New("insi: under `insic test`, a URL with a token must name the test's node; " +
+				"write only insi://, or set INSI_TEST_ANY_URL=1 if the test may change that cluster")
+		}
+	}
+	return nil
 }
 
 func (l *location) addAll(urls []string) error {

@@ -12,7 +12,7 @@ from harness.certificates import Authority
 from harness.client import BASE, expect
 
 from . import reading
-from .driver import GREEN, NAMES
+from .driver import GREEN, NAMES, Failed
 from .proxy import has, is_any, reply, reset, with_json, without_header, without_parameter
 
 
@@ -33,6 +33,20 @@ def test_one_url_has_nodes_and_token(get_driver, name, proxy, token, api):
     driver.connect(endpoints=[f"{start}/1?prefix=shop:"])("set", key="b", value="2")
     driver.connect(endpoints=["insi://:wrong@"], token=token)("set", key="c", value="3")
     assert reading.values(api) == {"a": "1", "b": "2", "c": "3"}
+
+
+def test_under_insic_test_a_url_with_a_token_must_name_its_node(get_driver, name, proxy, token):
+    own, other = (url.replace("http://", f"insi://:{token}@") for url in proxy.urls[:2])
+    variables = {"INSI_ENDPOINT": proxy.urls[0], "INSI_API_KEY": token, "INSI_TEST_ROOT": "root"}
+    driver = get_driver(name, **variables)
+    for urls in ([other], [own, other], [f"insi://:{token}@", proxy.urls[1]]):
+        with pytest.raises(Failed, match="INSI_TEST_ANY_URL=1"):
+            driver.connect(endpoints=urls)
+    allowed = own, own.replace("127.0.0.1", "localhost"), other.replace(f":{token}@", "")
+    for url in (*allowed, f"insi://:{token}@"):
+        driver.connect(endpoints=[url])("set", key="k", value="1")
+    driver = get_driver(name, **variables, INSI_TEST_ANY_URL="1")
+    driver.connect(endpoints=[other])("set", key="k", value="1")
 
 
 @pytest.mark.also_insic
