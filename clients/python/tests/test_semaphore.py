@@ -165,3 +165,23 @@ def test_drawn_threads_keep_the_limit_and_all_get_a_place(db, seed):
     with ThreadPoolExecutor(len(plans)) as threads:
         list(threads.map(handle, plans))
     assert not places._calls
+
+
+def test_a_thread_that_has_waited_long_is_no_longer_passed(db):
+    async def let_another_wait():
+        other.append(threads.submit(run, places.run(note)))
+        until(lambda: len(held.waits) == 1)
+
+    async def call_again():
+        held.may_run.set()
+        assert served.wait(30)
+
+    async def note():
+        served.set()
+
+    other, served = [], threading.Event()
+    held = HeldLock(places := db._inner._session.runtime.semaphore(1, patience=0))
+    with ThreadPoolExecutor(1) as threads:
+        run(places.run(let_another_wait))
+        run(places.run(call_again))
+        other[0].result()
