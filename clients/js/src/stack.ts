@@ -48,8 +48,9 @@ export interface Sender {
 export interface Stack {
   /** Resolves with the head of the response, or with all of a buffered one. */
   send(node: string, request: HttpRequest, sender: Sender): Promise<HttpResponse>;
-  /** Closes the idle connections to a node, if the stack can do that. */
-  disconnect?(node: string): void;
+  /** Closes the idle connections to a node, if the stack can do that. If the node has not answered,
+   * the stack must also look up its name again before it uses an address. */
+  disconnect?(node: string, hasAnswered: boolean): void;
 }
 
 /** Next.js sets this global when it replaces `fetch`, however its server was started. */
