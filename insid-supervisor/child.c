@@ -244,6 +244,8 @@ int child_run_raft(const struct node *node, const struct config_file *file, cons
     }
     while (waitpid(raft.pid, &status, 0) < 0)
         CHECK(errno == EINTR);
+    for (enum child_event event; child_receive(&raft, &event);)
+        continue; /* its last message may be the reason of a failure */
     child_close(&raft);
     if (WIFEXITED(status) && WEXITSTATUS(status) <= PROC_EXIT_MISUSED)
         return WEXITSTATUS(status);
