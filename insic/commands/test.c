@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/signalfd.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -149,6 +150,16 @@ static bool test_input_has_ended(void)
     return len == 0 || (len < 0 && errno != EINTR && errno != EAGAIN);
 }
 
+/* A shell without job control gives /dev/null to a command in the background. */
+static void test_note_empty_input(void)
+{
+    struct stat input, null;
+    if (fstat(STDIN_FILENO, &input) == 0 && stat("/dev/null", &null) == 0 &&
+        S_ISCHR(input.st_mode) && input.st_rdev == null.st_rdev)
+        print_error("Note", "stdin is /dev/null, so the node stops at once; keep a pipe to stdin "
+                            "open, or use 'insic test -- command'");
+}
+
 static int test_serve(struct temporary_node *node, const json_t *variables)
 {
     struct pollfd fds[] = {{.fd = STDIN_FILENO, .events = POLLIN},
@@ -159,6 +170,7 @@ static int test_serve(struct temporary_node *node, const json_t *variables)
     print_json_value(stdout, variables);
     putchar('\n');
     int error = print_finish();
+    test_note_empty_input();
     for (bool is_over = false; error == 0 && !is_over;) {
         CHECK(TEMP_FAILURE_RETRY(poll(fds, 2, -1)) > 0);
         if (fds[1].revents != 0)

@@ -51,7 +51,7 @@ static struct slice reply_string(const json_t *string)
 
 /* Parses the body with an empty list in place of "do"; NULL if that is invalid or too large. The
  * calls stay text, so that their numbers keep all digits. The node checks them. */
-static json_t *reply_parse(struct slice body, struct slice *out_calls)
+static json_t *reply_parse(struct slice body, struct slice *out_calls, bool *out_is_too_large)
 {
     const struct slice mark = slice_text("\xef\xbb\xbf"); /* PHP sends that of its source file */
     struct slice list;
@@ -69,6 +69,7 @@ static json_t *reply_parse(struct slice body, struct slice *out_calls)
         *out_calls = slice_cut(&body, (size_t)(end - begin));
     }
     (void)buf_append(&rest, body.data, body.len);
+    *out_is_too_large = rest.error != 0;
     json_t *json = NULL;
     /* jansson skips a NUL byte that follows a number. */
     if (rest.error == 0 && rest.len > 0 && !memchr(rest.data, '\0', rest.len))
@@ -118,7 +119,10 @@ static const char *reply_read_outcome(struct route_reply *reply, const json_t *j
 
 static const char *reply_read_body(struct route_reply *reply, bool is_probe)
 {
-    json_t *json = reply_parse(buf_slice(&reply->answer.body), &reply->calls);
+    bool is_too_large;
+    json_t *json = reply_parse(buf_slice(&reply->answer.body), &reply->calls, &is_too_large);
+    if (is_too_large)
+        return " with more than 1 MiB outside of \"do\"";
     const char *fault = reply_read_outcome(reply, json, is_probe);
     for (void *at = json_object_iter(json); at && !fault; at = json_object_iter_next(json, at))
         if (!json_is_null(json_object_iter_value(at)))
