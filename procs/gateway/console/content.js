@@ -70,14 +70,18 @@ function imageType(head) {
  * The beginning of a text, in one line.
  * @param {string} text
  */
-const excerpt = (text) => format.clip(text, PREVIEW_CHARACTERS).replace(/\s+/g, " ");
+const excerpt = (text, characters = PREVIEW_CHARACTERS) =>
+  format.clip(text, characters).replace(/\s+/g, " ");
 
-/** @param {Partial<Encoded>} encoded has no value if that was too large to be listed */
-export function preview({ value, encoding }) {
+/**
+ * @param {Partial<Encoded>} encoded has no value if that was too large to be listed
+ * @param {number} [characters]
+ */
+export function preview({ value, encoding }, characters) {
   if (value === undefined) return muted("not loaded");
   if (value === "") return badge("empty", "info");
   const type = encoding && imageType(decode({ value: value.slice(0, 16), encoding }));
-  return type ? badge(type, "info") : withEncoding(excerpt(value), encoding);
+  return type ? badge(type, "info") : withEncoding(excerpt(value, characters), encoding);
 }
 
 /** @param {string} text @param {string} [encoding] */

@@ -1,8 +1,9 @@
-// job_cells.js - the name, the value and the error of a job, as tables show them.
+// job_cells.js - the name, the value and the error of a job, as tables and dialogs show them.
 
+import { explain } from "./client.js";
 import { preview } from "./content.js";
 import { show } from "./dialog.js";
-import { badge, button, code, html } from "./dom.js";
+import { badge, button, code, html, muted, table } from "./dom.js";
 import * as format from "./format.js";
 import { jsonFault } from "./json.js";
 
@@ -16,6 +17,8 @@ const NAME_CHARACTERS = 120;
 const KEY_CHARACTERS = 40;
 const FAN_OUT_PART = /\/parts\/[0-9a-f]{32}\/(\d{3})$/; // its order key, which the libraries make
 const PARSED_CHARACTERS = 64 * 1024;
+const DIALOG_CHARACTERS = 1000; // of the value of a single job
+const DIALOG_LOADS = 5; // of values that were too large for their list
 
 /**
  * A name in a row of jobs, which a long one would make many lines high.
@@ -65,18 +68,48 @@ export function errorCell(context, { job, error }) {
 /**
  * The name of a job if it has one, and its value without a beginning that would repeat the name.
  * For a task of Celery, its arguments stand for the value.
- * @param {Job} job
+ * @param {Job} job @param {number} [characters]
  */
-export function valueCell(job) {
+export function valueCell(job, characters) {
   if (job.headers?.["insi-parts"]) {
-    return html("span", {}, badge("final job of a fan-out", "info"), " ", preview(job));
+    return html("span", {}, badge("final job of a fan-out", "info"), " ",
+      preview(job, characters));
   }
   const members = membersOf(job);
   const name = nameOf(members);
-  if (!name) return preview(job);
+  if (!name) return preview(job, characters);
   const { argsrepr, kwargsrepr } = members.headers ?? {};
   const parts = [argsrepr, kwargsrepr].filter((part) => typeof part === "string" && part !== "{}");
   const value = parts.join(" ") ||
     job.value?.replace(FIRST_MEMBER, (whole, text) => (text === name ? "…" : whole));
-  return html("span", {}, html("strong", { class: "name" }, code(name)), " ", preview({ value }));
+  return html("span", {}, html("strong", { class: "name" }, code(name)), " ",
+    preview({ value }, characters));
+}
+
+/**
+ * Shows in a dialog which jobs it concerns, because nobody recognizes a job by its id.
+ * @param {Context} context @param {string} key @param {Job[]} jobs
+ */
+export function jobsTable({ client }, key, jobs) {
+  const characters = jobs.length === 1 ? DIALOG_CHARACTERS : undefined;
+  const loaded = jobs.filter(({ value }) => value === undefined).slice(0, DIALOG_LOADS);
+
+  /** @param {Job} job */
+  function value(job) {
+    if (!loaded.includes(job)) return valueCell(job, characters);
+    const loading = muted("Loading…");
+    client.get("/queue/items", { key, job: job.job })
+      .then(({ data: [found] }) => (found ? valueCell(found, characters) : muted("has left")))
+      .catch((error) => muted(explain(error)))
+      .then((cell) => loading.replaceWith(cell));
+    return loading;
+  }
+
+  /** @type {import("./dom.js").Column<Job>[]} */
+  const columns = [["Value", value]];
+  if (jobs.some(({ order_key }) => order_key)) {
+    columns.push(["Order key",
+      ({ order_key }) => (order_key ? code(shortName(order_key)) : format.NONE), "label"]);
+  }
+  return table(jobs, columns);
 }

@@ -21,6 +21,7 @@ import { Live } from "./view.js";
  * @property {(row: Row) => string | undefined} identify
  * @property {(rows: Row[]) => Column<Row>[]} columns
  * @property {string} nothing is shown if there are no rows at all
+ * @property {boolean} [holdsRows] the rows stay in place while the user points at them
  * @property {() => Node[]} [above] what else `load` has found out
  * @property {(rows: Row[], chosen: string[]) => Node[]?} [actions] the buttons for the chosen rows,
  *   or for all if none is chosen. With null, the user cannot choose rows
@@ -52,6 +53,7 @@ export class List {
       load: () => source.load(this.#trail.at(-1)),
       draw: (page) => this.#draw(page),
       isCostly: (page) => page.isCostly === true,
+      holdsRows: source.holdsRows,
     });
     this.elements = this.#live.elements;
   }

@@ -42,12 +42,14 @@ import { buttons, empty, html, notice, say, update } from "./dom.js";
  * @property {() => Promise<Data>} load
  * @property {(data: Data) => Node[]} draw
  * @property {(data: Data) => boolean} [isCostly] it is loaded again only by `refresh`
+ * @property {boolean} [holdsRows] it does not change by itself while the user points at its table
  * @property {number} [pauseMs]
  * @property {boolean} [needsLeader] it is out of date while the node has no leader
  */
 
 const REFRESH_MS = 2000;
 const RATE_LIMITED_MS = 1000;
+const AIM_MS = 30000; // A pointer that has rested for this long must not freeze the view.
 
 /** The cluster's level from which jobs have ids, and keys can be deleted by prefix. */
 export const FULL_LEVEL = 3;
@@ -139,21 +141,27 @@ export class Live {
   #last;
   #isWanted = true;
   #wake = () => {};
+  #pointedAt = -Infinity;
   #problem = notice();
   #content = html("div", { class: "stack" }, empty("Loading…"));
-  elements = [this.#problem, this.#content];
+  #held = html("p", { class: "hint held", hidden: "" }, "Not refreshed while you point at a row.");
+  elements = [this.#problem, this.#content, this.#held];
 
   /** @param {Context} context @param {Subject<Data>} subject */
   constructor({ changes, signal }, subject) {
     this.#subject = subject;
     this.#content.classList.toggle("needs-leader", subject.needsLeader ?? true);
     changes.addEventListener("change", () => this.refresh(), { signal });
+    this.#content.addEventListener("pointermove", ({ pointerType }) => {
+      if (subject.holdsRows && pointerType !== "touch") this.#pointedAt = performance.now();
+    });
     this.#follow(signal);
   }
 
   /** Loads the data at once. An answer that is under way may be too old, and does not count. */
   refresh() {
     this.#isWanted = true;
+    this.#pointedAt = -Infinity;
     this.#wake();
   }
 
@@ -177,7 +185,14 @@ export class Live {
     }
   }
 
+  /** New data could put another row under the pointer, just before a click. */
+  #isAimedAt() {
+    return performance.now() - this.#pointedAt < AIM_MS &&
+      this.#content.querySelector("tbody:hover") !== null;
+  }
+
   async #load() {
+    const mayHold = !this.#isWanted && !this.#problem.textContent;
     this.#isWanted = false;
     let data;
     try {
@@ -185,10 +200,13 @@ export class Live {
     } catch (error) {
       if (this.#isWanted) return;
       say(this.#problem, explain(error));
+      this.#held.hidden = true;
       if (!this.#last) update(this.#content);
       return;
     }
     if (this.#isWanted) return;
+    this.#held.hidden = !(mayHold && this.#isAimedAt());
+    if (!this.#held.hidden) return;
     this.#last = { data };
     say(this.#problem, "");
     this.draw();

@@ -86,6 +86,7 @@ class Console:
         self.run("""window.fetch = realFetch;
             document.querySelectorAll('dialog').forEach((e) => (e.close(), e.remove()));
             document.getElementById('sign-out').click();
+            delete performance.now;
             performance.clearResourceTimings()""")
         self.use_screen(DESK)
 
@@ -139,6 +140,23 @@ class Console:
 
     def click(self, label):
         self._use("a, button, input", label, "e.click()")
+
+    def point_at(self, label):
+        """Moves the mouse to a button, and returns its place."""
+        place = "window.place = e.getBoundingClientRect().toJSON()"
+        self._use("button", label, f"e.scrollIntoView({{block: 'nearest'}}), {place}")
+        box = self.run("place")
+        point = {"x": box["x"] + box["width"] / 2, "y": box["y"] + box["height"] / 2}
+        self.move_mouse(point)
+        return point
+
+    def move_mouse(self, point):
+        self.page.call("Input.dispatchMouseEvent", point | {"type": "mouseMoved"})
+
+    def click_at(self, point):
+        for kind in "mousePressed", "mouseReleased":
+            event = {"type": kind, "button": "left", "clickCount": 1}
+            self.page.call("Input.dispatchMouseEvent", point | event)
 
     def click_again(self, label):
         """The second half of a double click, whose first half has put this button there."""

@@ -855,7 +855,9 @@ def test_priorities_names_and_a_delay_that_is_ended(console, api, token):
     jobs = [api.push("mail", value, delay=7000).json["job"] for value in "abc"]
     console.sign_in(token)
     console.visit("queues", key="mail", state="delayed")
-    console.confirm(f"Run now {jobs[0]}", "Ended the delay of 1 job.")
+    console.click(f"Run now {jobs[0]}")
+    assert console.texts("dialog td") == ["a"]
+    console.confirm("Run now", "Ended the delay of 1 job.")
     console.click(f"Choose {jobs[1]}")
     console.confirm("Run chosen now", "Ended the delay of 1 job.")
     console.click(jobs[2])
@@ -873,6 +875,18 @@ def test_priorities_names_and_a_delay_that_is_ended(console, api, token):
     console.click(console.column("Job")[0])
     console.wait_text("shop.add", "h2")
     assert {"Priority": "5", "Unique name": "sum"}.items() <= console.facts().items()
+
+
+def test_run_now_leaves_a_job_that_has_begun_while_the_dialog_was_open(console, api, token):
+    expect(api.queue_new("mail", lease=600), 200)
+    job = api.push("mail", "a", delay=7000).json["job"]
+    console.sign_in(token)
+    console.visit("queues", key="mail", state="delayed")
+    console.click(f"Run now {job}")
+    expect(api.post("/queue/move", {"key": "mail", "to": "mail", "jobs": [job]}), 200)
+    expect(api.pop("mail"), 200)
+    console.confirm("Run now", "The job is already running.")
+    expect(api.pop("mail"), 404, "QUEUE_EMPTY")
 
 
 def test_order_keys_and_the_limit_on_leases(console, api, token):
@@ -1067,7 +1081,9 @@ def test_dead_letters_are_retried_moved_and_removed(console, api, token):
     expect(api.queue_new("other"), 200)
     console.sign_in(token)
     console.visit("queues", key="mail", state="dead")
-    console.confirm(f"Retry {jobs[1]}", "Retried 1 job.")
+    console.click(f"Retry {jobs[1]}")
+    assert console.texts("dialog td") == ["b"]
+    console.confirm("Retry", "Retried 1 job.")
     for job in jobs[2:5]:
         console.click(f"Choose {job}")
     expect(api.queue_remove("mail.dead", [jobs[2]]), 200)
@@ -1090,6 +1106,54 @@ def test_dead_letters_are_retried_moved_and_removed(console, api, token):
     console.confirm("Purge", "Purged.")
     console.wait_text("No dead letters.")
     assert values_in(api, "mail") == ["b", "d", "e"]
+
+
+def test_a_click_hits_the_job_under_the_pointer_although_the_queue_moves(console, api, token):
+    expect(api.queue_new("mail"), 200)
+    jobs = [api.push("mail", value).json["job"] for value in "abcde"]
+    console.sign_in(token)
+    console.visit("queues", key="mail")
+    point = console.point_at(f"Remove {jobs[1]}")
+    expect(api.pop("mail"), 200)
+    console.wait_text("Not refreshed while you point at a row.")
+    console.click_at(point)
+    assert console.texts("dialog td") == ["b"]
+    console.confirm("Remove", "Removed 1 job.")
+    console.wait_column("Value", ["c", "d", "e"])
+
+    console.point_at(f"Remove {jobs[3]}")
+    console.move_mouse({"x": 0, "y": 0})
+    expect(api.pop("mail"), 200)
+    console.wait_column("Value", ["d", "e"])
+    assert console.texts(".held") == []
+    console.point_at(f"Remove {jobs[3]}")  # and leave it there for half a minute
+    console.run("{ const later = performance.now() + 30000; performance.now = () => later }")
+    expect(api.pop("mail"), 200)
+    console.wait_column("Value", ["e"])
+
+
+def test_a_dialog_shows_the_values_of_its_jobs(console, api, token):
+    expect(api.queue_new("mail"), 200)
+    long = "x" * 300 + " to ada"
+    jobs = [api.push("mail", value).json["job"] for value in (MARKUP, "y" * 5000, long)]
+    expect(api.push("mail", "invoice", order_key="bob"), 200)
+    console.sign_in(token)
+    console.visit("queues", key="mail")
+    console.click("All on this page")
+    expect(api.pop("mail"), 200)
+    console.wait(lambda: len(console.rows()) == 3, "a chosen job has left the list")
+    for label in "Move chosen", "Remove chosen":
+        console.click(label)
+        console.wait_text("yyy", "dialog td")
+        cells = [text[:100] for text in console.texts("dialog td")]
+        assert cells == [MARKUP, "–", "y" * 100, "–", "x" * 100, "–", "invoice", "bob"]
+        console.click("Cancel")
+    console.click(jobs[2])
+    console.wait_text(long, "pre")
+    for label in "Move", "Remove":
+        console.click(label)
+        assert console.texts("dialog td") == [long]
+        console.click("Cancel")
 
 
 def test_retry_all_takes_several_steps_and_waits_for_a_rate_limit(console, api, token):

@@ -5,7 +5,7 @@ import time
 from datetime import datetime
 
 from harness.client import expect, query
-from harness.console import PHONE
+from harness.console import DESK, PHONE
 
 MARKUP = "<img src=x onerror=alert(1)>&amp; +%2F#?é"
 TOO_WIDE = f"""[...document.querySelectorAll('*')].filter((e) =>
@@ -97,6 +97,55 @@ def test_run_again_pushes_one_exact_copy(console, api, token):
     assert len(api.get_path(query("/queue/items", key="mail", order_key="k")).data) == 2
 
 
+def test_run_again_hits_the_run_under_the_pointer_and_shows_its_value(console, api, token):
+    expect(api.queue_new("mail", lease=600, keep_runs=3600), 200)
+    job = run_job(api, "100 to ada")
+    console.sign_in(token)
+    console.visit("queues", key="mail", state="runs")
+    point = console.point_at(f"Run again {job}")
+    run_job(api, "900 to bob")
+    console.wait_text("Not refreshed while you point at a row.")
+    console.click_at(point)
+    assert console.texts("dialog td") == ["100 to ada"]
+    console.confirm("Run again", "Pushed as j")
+    assert [item["value"] for item in api.all_items("mail")] == ["100 to ada"]
+    console.wait_column("Value", ["900 to bob", "100 to ada"])
+
+
+def test_runs_are_selected_by_order_key_failure_and_text(console, api, token):
+    expect(api.queue_new("mail", lease=600, keep_runs=3600, max_attempts=2, dead="dead"), 200)
+    run_job(api, "a", ["down"], order_key="customer 7")
+    run_job(api, "b", ["down", "bad"], order_key="customer 70")
+    for _ in range(60):
+        run_job(api, "c")
+    console.use_screen(PHONE)
+    console.sign_in(token)
+    console.visit("queues", key="mail", state="runs")
+    console.wait_column("Outcome", ["completed"] * 50)
+    console.click("Only failures")
+    console.wait_column("Outcome", ["dead", "failed", "failed", "failed"])
+    console.wait_text("Searched 65 runs of this tab for failures.")
+    assert console.run(TOO_WIDE) == [] and "Refresh" in console.buttons()
+    console.fill("Job id", "DOWN")
+    console.press("Enter")
+    console.wait_column("Value", ["b", "a"])
+
+    console.use_screen(DESK)
+    console.visit("queues", key="mail", state="runs")
+    console.fill("Or order key", "customer 7")
+    console.press("Enter")
+    console.wait_column("Outcome", ["completed", "failed"])
+    console.click("Only failures")
+    console.wait_text("for failures with the order key “customer 7”.")
+    assert console.column("Value") == ["a"]
+    console.click("Only failures")
+    console.wait_column("Outcome", ["completed", "failed"])
+    console.click("Order key customer 7")
+    console.wait_text("For jobs that have ended, see Its past runs.")
+    console.click("Its past runs")
+    console.wait_column("Value", ["a", "a"])
+
+
 def test_tasks_are_acknowledged_and_some_jobs_cannot_run_again(console, api, token):
     expect(api.queue_new("mail", lease=600, keep_runs=3600), 200)
     large = run_job(api, json.dumps({"task": "celery.large", "body": "x" * 20000}))
@@ -109,6 +158,11 @@ def test_tasks_are_acknowledged_and_some_jobs_cannot_run_again(console, api, tok
     console.wait_text("Celery and Django also acknowledge a task that raises")
     assert [row["Job"] for row in console.rows() if row["Actions"]] == tasks[::-1]
     assert "Purge" not in console.buttons()
+    console.click("Only failures")
+    console.wait_text("No failures among the past runs.")
+    console.wait_text("Celery and Django also acknowledge a task that raises")
+    console.click("Only failures")
+    console.wait_row(Job=large)
     console.submit("celery.LARGE")
     console.wait_text("1 run had only the beginning of the value.")
     console.click(large)
@@ -129,9 +183,10 @@ def test_a_queue_says_how_to_keep_runs_and_its_settings_do_it(console, api, toke
     console.fill("Keep runs", "32d")
     console.click("Save")
     console.wait_text("keep_runs", "dialog .notice")
-    console.fill("Keep runs", "14")  # as seconds, it would delete the runs of two weeks
-    console.click("Save")
-    console.wait_text("“Keep runs” must be a time with a unit", "dialog .notice")
+    for short in "14", "1m":  # as seconds or minutes, they would delete the runs of weeks
+        console.fill("Keep runs", short)
+        console.click("Save")
+        console.wait_text("“Keep runs” must be a time with a unit", "dialog .notice")
     console.fill("Keep runs", "7d")
     console.confirm("Save", "Saved.")
     assert api.get_path("/queue/list").data[0]["keep_runs"] == 7 * 86400
