@@ -70,7 +70,8 @@ int command_add_duration(const struct arguments *arguments, const char *flag, js
     if (!text)
         return 0;
     if (config_parse_duration(slice_text(text), &ms) != 0) {
-        print_error("Error", "%s must be a duration such as 30s or 5m, not '%s'", flag, text);
+        print_error("Error", "%s must be a duration such as 30s or 5m, not '%s'%s", flag, text,
+                    strcmp(text, "0") == 0 ? "; write 0s" : "");
         return E_USAGE;
     }
     json_object_set_new(body, name, command_seconds(ms));

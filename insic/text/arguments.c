@@ -206,6 +206,15 @@ int arguments_flag_duration(const struct arguments *arguments, const char *name,
     return E_USAGE;
 }
 
+bool arguments_may_mean_months(const char *duration, unsigned long *out_count)
+{
+    char *unit;
+    *out_count = strtoul(duration, &unit, 10);
+    unit += strspn(unit, " ");
+    return *out_count <= ARGUMENTS_MONTHS_MAX && tolower((unsigned char)unit[0]) == 'm' &&
+           unit[1 + strspn(unit + 1, " ")] == '\0';
+}
+
 static int arguments_read_stdin(struct arguments *arguments, json_t **out)
 {
     struct buf bytes;

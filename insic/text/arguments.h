@@ -65,6 +65,12 @@ json_t *arguments_flag_texts(const struct arguments *arguments, const char *name
 int arguments_flag_duration(const struct arguments *arguments, const char *name, uint64_t least_ms,
                             uint64_t most_ms, const char *range, uint64_t *out_ms);
 
+#define ARGUMENTS_MONTHS_LIKELY 12 /* up to this, "m" more likely means months than minutes */
+#define ARGUMENTS_MONTHS_MAX 36    /* more than anybody would mean by "m" */
+
+/* True for a duration such as "3m", which is minutes. *out_count is its number. */
+bool arguments_may_mean_months(const char *duration, unsigned long *out_count);
+
 /* The value of a flag as a JSON integer that is not negative, or as arguments_value makes it. *out
  * is NULL if the flag is not given, and after an error, which they report. */
 int arguments_flag_number(const struct arguments *arguments, const char *name, json_t **out);

@@ -51,6 +51,30 @@ def test_the_setting_is_shown_kept_and_removed(jobs, api):
         assert run.status == status and "new q --keep-runs 7d' turns that on" in run.error
 
 
+def test_zero_needs_a_unit_and_m_gets_a_warning(jobs):
+    run = jobs("new", "q", "--keep-runs", "0")
+    assert run.status == 2 and "not '0'; write 0s\n" in run.error
+    for key, keep in ("new", "1m"), ("q", "3m"):
+        run = jobs("new", key, "--keep-runs", keep)
+        assert run.text == "OK\n" and run.error.count("\n") == 1
+        assert run.error.startswith(f"Warning: --keep-runs {keep} means minutes, not months")
+    assert table(jobs("list", "q"))[0]["KEEP-RUNS"] == "3m0s"
+    for keep in "3min", "90m", "1m30s", "0m":
+        assert jobs("new", "q", "--keep-runs", keep).error == ""
+
+
+@pytest.mark.parametrize(
+    ("keep", "oldest", "status"), [("1m", 90000, 2), ("1m", 80000, 0), ("30m", 90000, 0)]
+)
+def test_what_may_be_a_month_does_not_delete_days_of_runs(insic, keep, oldest, status):
+    page = answer(data=[], oldest=oldest, index=7)
+    page.headers["Preference-Applied"] = "handling=strict"
+    with FakeServer(page, level=11) as server:
+        run = insic.at(server, "queue", "new", "q", "--keep-runs", keep)
+    assert run.status == status and f"write {keep}in, or days up to 31d" in run.error
+    assert any(asked.method == "POST" for asked in server.asked) == (status == 0)
+
+
 def test_the_list_is_short_and_the_story_of_a_job_is_whole(jobs, api):
     job = push(api, "v" * 50, priority=2, order_key="k", headers={"a": "b"})
     fail(api, "first line\noutcome:  completed\x1b[2J")
