@@ -42,7 +42,7 @@ type Run struct {
 	Headers  Headers
 }
 
-// Text returns the value as a string.
+// Text returns the value as a string. It is empty if only a Preview was kept.
 func (r Run) Text() string { return string(r.Value) }
 
 type listedRun struct {

@@ -344,3 +344,12 @@ test("a mistake with a batch or a rate names its argument", async () => {
   }
   expect((await batch.progress())?.open).toBe(0);
 });
+
+test("the run of a large job points to its preview", async () => {
+  const queue = client().queue("large runs", { keepRuns: 60 });
+  await queue.push("x".repeat(20000));
+  await (await queue.pop())?.ack();
+  const { value: run } = await queue.runs().next();
+  expect(() => run?.text).toThrow("only a `preview`");
+  expect(() => run?.bytes).toThrow("only a `preview`");
+});
