@@ -38,7 +38,7 @@ class Project:
         for block in scripts(PAGE, language):
             self.write(block.split()[1], block)
 
-    def run(self, *command: str | Path, **variables: str) -> str:
+    def run(self, *command: str | Path, status: int = 0, **variables: str) -> str:
         ended = subprocess.run(
             command,
             cwd=self.folder,
@@ -49,7 +49,7 @@ class Project:
             text=True,
             check=False,
         )
-        assert ended.returncode == 0, ended.stdout
+        assert ended.returncode == status, ended.stdout
         return ended.stdout
 
 

@@ -33,6 +33,27 @@ def test_a_postponed_job_runs_again_and_an_error_is_raised(db):
     queue.push("b")
     with pytest.raises(ZeroDivisionError):
         drain(queue, lambda job: 1 / 0)
+
+async def awaits(job): pass
+def yields(job): yield
+async def awaits_and_yields(job): yield
+
+def test_a_handler_that_does_not_run_fails_the_test(db):
+    for handler in awaits, lambda job: awaits(job), yields, awaits_and_yields:
+        db.queue("plain").push("a")
+        with pytest.raises(pytest.fail.Exception, match="async handler"):
+            drain(db.queue("plain"), handler, retry=True)
+"""
+# It loads .env as python-dotenv does.
+DOTENV = """
+import os, insi
+
+for line in open(".env"):
+    os.environ.setdefault(*line.strip().split("=", 1))
+
+def test_it():
+    with insi.connect(os.environ["CACHE_URL"]) as db:
+        db.cache.delete("visitor")
 """
 
 
@@ -52,7 +73,7 @@ def test_the_examples_pass(project, words, path):
         DJANGO_SETTINGS_MODULE="settings",
         CELERY_BROKER_URL=project.variables["SHOP_URL"],
     )
-    assert f" {10 if words else 13} passed" in printed
+    assert f" {11 if words else 14} passed" in printed
     assert ("django: version" in printed) == bool(path)
 
 
@@ -60,3 +81,15 @@ def test_a_plugin_imports_the_application_before_conftest(project):
     project.copy_blocks("python")
     printed = project.run(sys.executable, "-m", "pytest", "-p", "shop", "test_shop.py")
     assert " 3 passed" in printed
+
+
+@pytest.mark.extra
+def test_a_dotenv_file_does_not_lead_to_the_real_cluster(project):
+    project.copy_blocks("python")
+    project.write("test_dotenv.py", DOTENV)
+    real = {name: project.variables.pop(name) for name in ("INSI_ENDPOINT", "INSI_API_KEY")}
+    command = sys.executable, "-m", "pytest", "test_dotenv.py"
+    project.write(".env", f"CACHE_URL={project.variables['SHOP_URL']}")
+    assert "INSI_TEST_ANY_URL=1" in project.run(*command, status=1)
+    project.write(".env", "CACHE_URL=insi://" + "".join(f"\n{k}={v}" for k, v in real.items()))
+    assert " 1 passed" in project.run(*command)
