@@ -337,7 +337,8 @@ def test_probes_do_not_take_all_turns_of_a_rate_limiter(work, api, route, limit)
     fill(api, "v", **ONCE)
     with work() as running:
         assert await_drained(api)["completed"] == 1
-        assert running.end(signal.SIGTERM).error.count("limits its rate") == 1
+        warnings = running.end(signal.SIGTERM).error
+        assert warnings.count("limits its rate") == warnings.count('"postpone" or "retry"') == 1
 
 
 @pytest.mark.extra
