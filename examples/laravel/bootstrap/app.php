@@ -15,6 +15,7 @@ spl_autoload_register(function (string $class): void {
 });
 
 $app = new Foundation\Application(dirname(__DIR__));
+$app->singleton(Contracts\Console\Kernel::class, Foundation\Console\Kernel::class);
 $app->singleton(Contracts\Http\Kernel::class, Foundation\Http\Kernel::class);
 $app->singleton(Contracts\Debug\ExceptionHandler::class, Foundation\Exceptions\Handler::class);
 $app->booted(fn (): mixed => require base_path('routes/api.php'));

@@ -10,14 +10,12 @@ return [
             'driver' => 'insi',
             'endpoint' => env('INSI_ENDPOINT'),
             'key' => env('INSI_API_KEY'),
-            'secret' => env('INSI_POST_SECRET'),
             'prefix' => 'shop:',
             'queue' => 'default',
-            'tries' => 3, // these two replace the options of queue:work
-            'backoff' => 0,
+            'retry_after' => 90,
             'after_commit' => true,
-            'database' => env('DB_CONNECTION'), // jobs wait while it is down
         ],
     ],
+    // This example has no database. In your application, keep the table failed_jobs.
     'failed' => ['driver' => 'null'],
 ];

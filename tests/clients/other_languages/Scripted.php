@@ -12,7 +12,10 @@ use Illuminate\Queue\InteractsWithQueue;
 use RuntimeException;
 use Throwable;
 
-/** Each try takes the next step. shop:ran lists all tries, and shop:acked those that commit. */
+/**
+ * Each try takes the next step. shop:ran lists all tries. shop:acked has the writes that commit
+ * from before the step, and shop:late those from after it.
+ */
 final class Scripted implements ShouldQueue
 {
     use Dispatchable;
@@ -37,7 +40,7 @@ final class Scripted implements ShouldQueue
         while ($step === 'spin') {
             continue;
         }
-        while ($step === 'wait' && ! file_exists(base_path('continue'))) {
+        while (str_starts_with($step, 'wait') && ! file_exists(base_path('continue'))) {
             usleep(100_000);
         }
         match ($step) {
@@ -45,20 +48,19 @@ final class Scripted implements ShouldQueue
             'fail' => $this->fail(new RuntimeException('hopeless')),
             'release' => $this->release(now()->addHour()),
             'die' => die('no database'),
-            'crash' => posix_kill(getmypid(), 9),
-            'down' => rename(base_path('down'), storage_path('framework/down')),
-            // Without the folder, a process that has cached the path would create a new database.
-            'outage' => rename($path = base_path('shop.sqlite'), base_path('away')) && mkdir($path),
+            'delete', 'wait-delete' => $this->delete(),
+            'refused' => $insi->withAck('/set', ['key' => 'not ours', 'value' => '']),
             'print' => print('working'),
             'link' => BillOrder::dispatch(url('/orders')),
             'push' => BillOrder::dispatch('next'),
             'ok', 'wait' => null,
         };
+        $insi->withAck('/append', ['key' => 'shop:late', 'value' => "$step "]);
     }
 
     public function failed(Throwable $error): void
     {
         $name = class_basename($error);
-        app(Insi::class)->call('/append', ['key' => 'shop:failed', 'value' => "$name "]);
+        app(Insi::class)->withAck('/append', ['key' => 'shop:failed', 'value' => "$name "]);
     }
 }

@@ -1,16 +1,15 @@
 """Copies of examples/rails and examples/laravel, served as the guide says."""
 
-import glob
 import http.client
 import json
-import os
 import shlex
 import shutil
 import socket
+import sqlite3
 from contextlib import closing
 from pathlib import Path
 
-from harness import binaries, front
+from harness import binaries
 from harness.client import expect
 from harness.shell import Shell, scripts
 from harness.wait import until
@@ -39,7 +38,7 @@ class Shop(Shell):
             self.token = expect(root.create_key("shop", prefix="shop:"), 200).json["key"]
         super().__init__(folder, node, self.token)
         self.cluster, self.folder, self.api = cluster, folder, node.client(self.token)
-        self.port = self.public_port = cluster.ports.take()
+        self.port = cluster.ports.take()
         self.env = self.how["env"]
         urls = (f"http://127.0.0.1:{node.http_port}" for node in cluster.nodes)
         self.env |= {"INSI_ENDPOINT": ",".join(urls), "INSI_POST_SECRET": SECRET}
@@ -51,29 +50,23 @@ class Shop(Shell):
     def with_port(self, text):
         return text.replace("3000", str(self.port))
 
-    def work_command(self, queue="default"):
-        (command,) = scripts(GUIDE, section=type(self).__name__)
-        return self.with_port(command).replace("default", queue).strip()
+    def edit(self, name: str, old: str, new: str) -> None:
+        text = (self.folder / name).read_text()
+        assert old in text
+        (self.folder / name).write_text(text.replace(old, new, 1))
 
     def work(self, queue="default"):
-        self.start(self.work_command(queue))
+        return self.start("exec " + self.work_command(queue))
 
-    def work_until_warned(self, warning):
-        """Starts an insic that sends one job at a time."""
-        log = self.folder / "insic.log"
-        log.touch()
-        self.start(self.work_command().replace("--jobs 2", "--jobs 1") + f" 2>{log}")
-        until(lambda: warning in log.read_text(), "insic warns", 60, 0.05)
-
-    def post(self, path, body, port=None, **headers):
+    def post(self, path, body, **headers):
         """Returns the status."""
         headers |= {"Content-Type": "application/json", "X-Forwarded-Proto": "https"}
-        with closing(http.client.HTTPConnection("127.0.0.1", port or self.port, 60)) as connection:
+        with closing(http.client.HTTPConnection("127.0.0.1", self.port, 60)) as connection:
             connection.request("POST", path, json.dumps(body), headers)
             return connection.getresponse().status
 
     def order(self, name):
-        assert self.post("/orders", {"order": name}, self.public_port) == 202
+        assert self.post("/orders", {"order": name}) == 202
 
     def words(self, key):
         return self.api.get(f"shop:{key}").json.get("data", "").split()
@@ -105,6 +98,26 @@ class Rails(Shop):
         shutil.copy(HERE / "scripted_job.rb", folder / "app/jobs")
         self.env |= {"RAILS_ENV": "production", "SECRET_KEY_BASE": "unused"}
 
+    def add_database(self) -> None:
+        railtie = 'require "active_job/railtie"\n'
+        self.edit("config/application.rb", railtie, railtie + 'require "active_record/railtie"\n')
+        self.env["DATABASE_URL"] = "sqlite3:shop.sqlite?timeout=20000"
+        (self.folder / "shop.sqlite").touch()
+
+    def work_command(self, queue="default"):
+        (command,) = scripts(GUIDE, section="Rails")
+        return self.with_port(command).replace("default", queue).strip()
+
+    def work_until_idle(self, queue: str = "default") -> None:
+        self.run(self.work_command(queue) + " --burst")
+
+    def work_until_warned(self, warning):
+        """Starts an insic that sends one job at a time."""
+        log = self.folder / "insic.log"
+        log.touch()
+        self.start(self.work_command().replace("--jobs 2", "--jobs 1") + f" 2>{log}")
+        until(lambda: warning in log.read_text(), "insic warns", 60, 0.05)
+
     def serve(self):
         server = self.start(f"exec puma -e production -t 8:8 -b tcp://127.0.0.1:{self.port}")
         wait_listening(self.port)
@@ -122,34 +135,38 @@ class Laravel(Shop):
         shutil.copytree(EXAMPLES / "laravel", folder, dirs_exist_ok=True)
         shutil.copy(HERE / "Scripted.php", folder / "app/Jobs")
         (folder / "bootstrap/cache").mkdir(exist_ok=True)
-        self.public_port, self.fpm_port = cluster.ports.take(), cluster.ports.take()
-        self.nginx = None
+
+    def add_database(self, more: str = "") -> None:
+        """With the tables for failed jobs and batches. `more` goes into config/database.php."""
+        (self.folder / "config/database.php").write_text(
+            "<?php return ['default' => 'sql', 'connections' => ['sql' => "
+            f"['driver' => 'sqlite', 'database' => base_path('shop.sqlite')]], {more}];"
+        )
+        failed = "'database-uuids', 'database' => 'sql', 'table' => 'failed_jobs'"
+        self.edit("config/queue.php", "'null'", failed)
+        self.sql("""CREATE TABLE failed_jobs (id INTEGER PRIMARY KEY, uuid UNIQUE,
+            connection, queue, payload, exception, failed_at)""")
+        self.sql("""CREATE TABLE job_batches (id, name, total_jobs INT, pending_jobs INT,
+            failed_jobs INT, failed_job_ids, options, cancelled_at, created_at, finished_at)""")
+
+    def sql(self, statement: str) -> list[tuple]:
+        with closing(sqlite3.connect(self.folder / "shop.sqlite", 30)) as database, database:
+            database.text_factory = lambda text: text.decode(errors="replace")
+            return database.execute(statement).fetchall()
+
+    def work_command(self, queue="default"):
+        (command,) = scripts(GUIDE, section="Laravel")
+        return f"{command.strip()} --queue={queue} --sleep=1"
+
+    def work_until_idle(self, queue: str = "default") -> None:
+        self.run(self.work_command(queue) + " --stop-when-empty")
 
     def serve(self):
-        (self.folder / "fpm.conf").write_text(
-            f"[global]\nerror_log={self.folder}/fpm.log\n[www]\nuser={os.getuid()}\nclear_env=no\n"
-            f"listen=127.0.0.1:{self.fpm_port}\npm=static\npm.max_children=6\n"
+        server = self.start(
+            f"PHP_CLI_SERVER_WORKERS=4 exec php -q -S 127.0.0.1:{self.port} -t public"
         )
-        fpm = max(glob.glob("/usr/sbin/php-fpm*"))
-        server = self.start(f"exec {fpm} -F -R -y {self.folder}/fpm.conf")
-        self.nginx = self.nginx or self._start_nginx()
-        for port in (self.fpm_port, self.port, self.public_port):
-            wait_listening(port)
+        wait_listening(self.port)
         return server
-
-    def _start_nginx(self):
-        private, hiding = scripts(GUIDE, "nginx")
-        public = private.replace("3000", str(self.public_port))
-        servers = (
-            (
-                self.with_port(private)
-                + public.replace("location = /insi/jobs", hiding + "location /")
-            )
-            .replace("/etc/nginx", str(Path(front.NGINX).parents[2] / "etc/nginx"))
-            .replace("/srv/shop", str(self.folder))
-            .replace("unix:/run/php/php-fpm.sock", f"127.0.0.1:{self.fpm_port}")
-        )
-        return self.start(f"exec {shlex.join(front.nginx_command(self.folder, servers))}")
 
     def evaluate(self, code):
         start = """use App\\Jobs\\{BillOrder, Scripted};

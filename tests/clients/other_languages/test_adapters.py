@@ -9,7 +9,7 @@ import pytest
 from harness.client import expect
 from harness.wait import until
 
-from .shops import DAY, SECRET
+from .shops import DAY, Laravel
 
 
 def evaluate(shop, **code):
@@ -43,8 +43,10 @@ def test_each_order_is_billed_once_while_the_leader_and_the_application_die(
         shop.api = cluster.followers(leader)[0].client(shop.token)
         expect(shop.api.queue_new("shop:events", topics=["shop:billed"]), 200)
         expect(shop.api.queue_new("shop:default", lease=10, dead="shop:default.dead"), 200)
-        server = shop.serve()
-        shop.work()
+        if framework is Laravel:
+            shop.edit("config/queue.php", "=> 90", "=> 10")
+        server, worker = shop.serve(), shop.work()
+        runner, restart = (worker, shop.work) if framework is Laravel else (server, shop.serve)
 
         def order(name):
             if name == orders[40]:
@@ -54,13 +56,14 @@ def test_each_order_is_billed_once_while_the_leader_and_the_application_die(
         list(pool.map(order, orders))
         push(shop, "wait")
         until(lambda: shop.words("ran"), "a job runs", 90, 0.05)
-        shop.kill(server)
+        assert shop.counts()["pushed"] - 1 == len(orders)
+        shop.kill(runner)
         (tmp_path / "continue").touch()
-        shop.serve()
+        restart()
         shop.wait_drained()
         assert sorted(shop.words("billed")) == sorted(orders)
         assert (shop.words("ran"), shop.words("acked")) == (["wait", "wait"], ["wait"])
-        assert shop.counts()["pushed"] - 1 == shop.counts("events")["length"] == len(orders)
+        assert shop.counts("events")["length"] == len(orders)
         assert not shop.jobs("default.dead")
 
 
@@ -99,16 +102,6 @@ def test_an_error_names_its_cause(shop):
     assert f"outcome unknown: http://127.0.0.1:{shop.port}" in bump(shop)
 
 
-@pytest.mark.parametrize("secret", [SECRET, ""])
-def test_the_route_needs_its_secret(shop, secret):
-    shop.env["INSI_POST_SECRET"] = secret
-    shop.serve()
-    assert shop.post("/insi/jobs", {"probe": True}) == 401
-    for sent in ("", SECRET[:-1], SECRET):
-        status = shop.post("/insi/jobs", {"probe": True}, Authorization=f"Bearer {sent}")
-        assert status == (200 if sent == secret == SECRET else 401)
-
-
 @pytest.mark.parametrize("days", [1, 90])
 def test_a_job_waits_in_a_named_queue(shop, days):
     evaluate(
@@ -120,7 +113,7 @@ def test_a_job_waits_in_a_named_queue(shop, days):
     assert job["due"] == pytest.approx(min(days, 30) * DAY, abs=100)
     shop.serve()
     shop.skip_delay(job, "mails")
-    shop.run(shop.work_command("mails") + " --burst")
+    shop.work_until_idle("mails")
     counts = shop.counts("mails")
     expected = (["a"], 0, 0) if days == 1 else ([], 1, 0)
     assert (shop.words("billed"), counts["delayed"], counts["failed"]) == expected
@@ -137,10 +130,9 @@ def test_a_large_job_keeps_its_text(working):
     order = '"\\<é😀\0' * 100_000 + "."
     working.order(order)
     working.wait_drained()
-    assert not working.jobs("default.dead")
     assert working.words("billed") == [order]
 
 
-def test_a_job_outside_the_route_writes_at_once(shop):
+def test_a_job_outside_a_worker_writes_at_once(shop):
     evaluate(shop, ruby="BillOrderJob.perform_now('a')", php="BillOrder::dispatchSync('a');")
     assert shop.words("billed") == ["a"]

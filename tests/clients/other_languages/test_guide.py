@@ -2,7 +2,6 @@
 
 import re
 import shlex
-import textwrap
 from contextlib import closing
 
 import pytest
@@ -13,7 +12,7 @@ from harness.client import expect
 from harness.shell import examples, scripts
 from harness.wait import until
 
-from .shops import EXAMPLES, GUIDE, Rails, wait_listening
+from .shops import GUIDE, Rails, wait_listening
 
 
 def test_the_first_steps_make_a_key_with_a_prefix(plain, shared):
@@ -34,7 +33,7 @@ def test_the_readme(shop, framework):
 
 
 def test_the_lines_to_add_are_those_of_the_example(shop, framework):
-    files = [path for path in shop.folder.rglob("*") if path.suffix in (".rb", ".php")]
+    files = [path for path in shop.folder.rglob("*") if path.suffix in (".rb", ".ru", ".php")]
     lines = {line.strip() for path in files for line in path.read_text().splitlines()}
     settings, job = scripts(GUIDE, shop.language, framework.__name__)
     assert {line.strip() for line in (settings + job).splitlines() if line[:1] != "#"} <= lines
@@ -43,12 +42,6 @@ def test_the_lines_to_add_are_those_of_the_example(shop, framework):
 def test_calls(shop):
     code = scripts(GUIDE, shop.language, "Writing once through a failover")[0]
     assert shop.evaluate(code).strip() == "1"
-
-
-def test_the_function_that_writes_once_is_that_of_the_adapter():
-    _, function = scripts(GUIDE, "php", "Writing once through a failover")
-    adapter = EXAMPLES / "laravel/app/Insi/InsiServiceProvider.php"
-    assert textwrap.indent(function, "    ") in adapter.read_text()
 
 
 def test_a_token_for_a_browser_cannot_push(shop, shared):
@@ -80,7 +73,7 @@ def test_the_commands_of_systemd_compose_and_the_pod(shop):
     service = compose["services"]["jobs"]
     (container,) = deployment["spec"]["template"]["spec"]["containers"]
     commands = {
-        "systemd": re.search(r"ExecStart=(.*\\\n.*)", unit)[1],
+        "systemd": re.search(r"ExecStart=(.*)", unit)[1],
         "compose": shlex.join(service["entrypoint"] + service["command"]),
         "pod": shlex.join(container["command"] + container["args"]),
     }

@@ -1,13 +1,18 @@
-"""Queued jobs behave as Laravel documents them."""
+"""Queued jobs behave as Laravel documents them. test_laravel_on_redis.py has more programs."""
 
-import sqlite3
-from contextlib import closing
+import http.server
+import re
+import subprocess
+import threading
+from pathlib import Path
 
 import pytest
 
+from harness import binaries
+from harness.client import expect
 from harness.wait import until
 
-from .shops import SECRET, Laravel
+from .shops import DAY, Laravel
 
 THROWN, EXCEEDED = "RuntimeException", "MaxAttemptsExceededException"
 
@@ -19,19 +24,12 @@ def framework():
 
 @pytest.fixture
 def database(shop):
-    path = shop.folder / "shop.sqlite"
-    (shop.folder / "config/database.php").write_text(
-        "<?php return ['default' => 'sql', 'connections' => "
-        f"['sql' => ['driver' => 'sqlite', 'database' => '{path}']]];"
-    )
-    shop.env["DB_CONNECTION"] = "sql"
-    config = shop.folder / "config/queue.php"
-    failed = "'database-uuids', 'database' => 'sql', 'table' => 'failed_jobs'"
-    config.write_text(config.read_text().replace("'null'", failed))
-    with closing(sqlite3.connect(path)) as sql:
-        columns = "uuid UNIQUE, connection, queue, payload, exception, failed_at"
-        sql.execute(f"CREATE TABLE failed_jobs ({columns})")
-        yield sql
+    shop.add_database()
+
+
+@pytest.fixture
+def short_lease(shop):
+    shop.edit("config/queue.php", "=> 90", "=> 2")
 
 
 @pytest.mark.parametrize(
@@ -45,15 +43,17 @@ def database(shop):
         ("['die'], tries: 2", 2, EXCEEDED),
         ("['spin'], tries: 1, timeout: 1", 1, EXCEEDED),
         ("['ok'], retryUntil: time() - 5", 0, EXCEEDED),
+        ("['refused'], tries: 2", 2, "InsiException"),
     ],
 )
-def test_a_job_fails_once_after_its_tries(working, arguments, runs, error):
-    working.evaluate(f"dispatch(new Scripted({arguments}));")
-    working.wait_drained()
-    assert len(working.words("ran")) == runs
-    assert (working.words("failed"), working.words("acked")) == ([error], [])
-    (dead,) = working.jobs("default.dead")
-    assert error in dead["error"]
+def test_a_job_fails_once_after_its_tries(database, short_lease, shop, arguments, runs, error):
+    shop.evaluate(f"dispatch(new Scripted({arguments}));")
+    shop.start(f"while true; do {shop.work_command()}; done")
+    ((row,),) = until(lambda: shop.sql("SELECT exception FROM failed_jobs"), "it fails", 90, 0.05)
+    shop.wait_drained()
+    assert error in row
+    assert len(shop.words("ran")) == runs
+    assert (shop.words("failed"), shop.words("acked")) == ([error], [])
 
 
 def test_backoff_and_release_choose_the_pauses(working):
@@ -65,6 +65,63 @@ def test_backoff_and_release_choose_the_pauses(working):
         working.skip_delay(job)
     working.wait_drained()
     assert [working.words(key) for key in ("ran", "acked", "failed")] == [steps, ["ok"], []]
+    assert working.words("late") == ["ok"]
+
+
+def test_no_backoff_means_no_pause(shop):
+    shop.evaluate("dispatch(new Scripted(['throw', 'throw', 'ok']));")
+    shop.work_until_idle()
+    assert shop.words("acked") == ["ok"]
+
+
+def test_a_backoff_may_exceed_the_longest_delay(shop):
+    shop.evaluate(f"dispatch(new Scripted(['throw', 'ok'], backoff: [{90 * DAY}]));")
+    for _ in range(2):
+        shop.work_until_idle()
+        job = shop.wait_delayed()
+        assert (job["due"], shop.words("ran")) == (pytest.approx(30 * DAY, abs=100), ["throw"])
+        shop.skip_delay(job)
+
+
+def test_a_job_that_deletes_itself_writes_all(shop):
+    shop.evaluate("Scripted::dispatch(['delete']);")
+    shop.work_until_idle()
+    assert shop.words("acked") == shop.words("late") == ["delete"]
+
+
+@pytest.mark.parametrize("step", ["wait", "wait-delete"])
+def test_a_job_that_outlasts_retry_after_runs_twice_and_writes_once(short_lease, shop, step):
+    shop.evaluate(f"Scripted::dispatch(['{step}', 'ok']);")
+    slow = shop.start(shop.work_command() + " --once 2>slow.log")
+    until(lambda: shop.words("ran") and shop.counts()["length"], "its lease ends", 90, 0.05)
+    shop.work_until_idle()
+    (shop.folder / "continue").touch()
+    assert slow.wait(60) == 0
+    assert [shop.words(key) for key in ("ran", "acked", "late")] == [[step, "ok"], ["ok"], ["ok"]]
+    assert not shop.words("failed")
+    assert "ran longer than retry_after" in (shop.folder / "slow.log").read_text()
+
+
+@pytest.mark.parametrize("seconds", ["null", "0", "86401"])
+def test_retry_after_must_be_a_valid_lease(shop, seconds):
+    shop.edit("config/queue.php", "=> 90", f"=> {seconds}")
+    code = "try { Queue::size(); } catch (Exception $error) { echo $error->getMessage(); }"
+    assert "retry_after must be 1 to 86400 seconds" in shop.evaluate(code)
+
+
+def test_a_second_connection_has_its_own_lease(database, shop):
+    long = "['driver' => 'insi', 'endpoint' => env('INSI_ENDPOINT'), 'key' => env('INSI_API_KEY'),"
+    long += " 'prefix' => 'shop:', 'queue' => 'long', 'retry_after' => 3600]"
+    shop.edit("config/queue.php", "'sync' =>", f"'slow' => {long}, 'sync' =>")
+    shop.evaluate("Scripted::dispatch(['wait', 'throw'])->onConnection('slow');")
+    shop.evaluate("Scripted::dispatch(['fail'])->onConnection('slow');")
+    worker = shop.start("php artisan queue:work slow --stop-when-empty --sleep=0")
+    (job,) = until(lambda: shop.jobs("long", state="leased"), "the job runs", 90, 0.05)
+    assert job["due"] == pytest.approx(3600, abs=100)
+    (shop.folder / "continue").touch()
+    assert worker.wait(60) == 0
+    assert shop.words("acked") == ["wait"]
+    assert shop.sql("SELECT connection, queue FROM failed_jobs") == [("slow", "long")]
 
 
 def test_a_chain_may_print_and_links_to_the_public_address(working):
@@ -72,23 +129,6 @@ def test_a_chain_may_print_and_links_to_the_public_address(working):
     working.wait_drained()
     assert working.words("ran") == working.words("acked") == ["print", "link"]
     assert working.words("billed") == ["https://shop.example.org/orders"]
-
-
-def test_a_failed_job_gets_one_row_and_new_tries_as_a_dead_letter(database, working):
-    working.evaluate("Scripted::dispatch(['throw']);")
-    working.wait_drained()
-    working.run("insic queue retry shop:default.dead")
-    working.wait_drained()
-    assert (len(working.words("ran")), working.words("failed")) == (6, [THROWN] * 2)
-    rows = database.execute("SELECT connection, queue FROM failed_jobs").fetchall()
-    assert rows == [("insi", "default")]
-
-
-def test_a_job_waits_for_its_sql_transaction(database, working):
-    working.evaluate("""DB::beginTransaction(); BillOrder::dispatch('undone'); DB::rollBack();
-        DB::beginTransaction(); BillOrder::dispatch('kept'); DB::commit();""")
-    working.wait_drained()
-    assert working.words("billed") == ["kept"]
 
 
 def test_a_queue_is_counted_and_cleared(shop):
@@ -99,39 +139,54 @@ def test_a_queue_is_counted_and_cleared(shop):
     assert printed == "021030"
 
 
-@pytest.mark.parametrize("options", ["{}", '{"retry":1}'])
-def test_jobs_wait_during_maintenance(shop, options):
-    shop.run(f"mkdir -p storage/framework && echo '{options}' >down")
-    shop.evaluate("Scripted::dispatch(['down']); dispatch(new Scripted(['ok'], tries: 1));")
+def test_a_full_queue_refuses_a_visitor(shop):
+    expect(shop.api.queue_new("shop:default", max_length=1), 200)
     shop.serve()
-    shop.work_until_warned("503")
-    assert shop.words("ran") == ["down"]
-    shop.run("rm storage/framework/down")
-    shop.wait_drained()
-    assert shop.words("acked") == ["down", "ok"]
+    assert [shop.post("/orders", {"order": "a"}) for _ in range(2)] == [202, 500]
 
 
-def test_jobs_wait_while_the_database_is_down(database, shop):
-    shop.evaluate("Scripted::dispatch(['outage']); dispatch(new Scripted(['ok'], tries: 1));")
-    shop.serve()
-    shop.work_until_warned("database is down")
-    assert shop.words("ran") == ["outage"]
-    shop.run("rmdir shop.sqlite && mv away shop.sqlite")
-    shop.wait_drained()
-    assert shop.words("acked") == ["outage", "ok"]
+def test_each_process_keeps_one_connection(shop):
+    """Over HTTPS, each new connection would parse all CAs."""
+    connections = []
+
+    class Proxy(http.server.BaseHTTPRequestHandler):
+        protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
+
+        def handle(self):
+            connections.append(self.client_address)
+            super().handle()
+
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            reply = shop.api.call("POST", self.path, body, {}, base="")
+            self.send_response(reply.status)
+            self.send_header("Content-Length", len(reply.body))
+            self.end_headers()
+            self.wfile.write(reply.body)
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as proxy:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        shop.env["INSI_ENDPOINT"] = f"http://127.0.0.1:{proxy.server_port}"
+        shop.evaluate("""$many = fn () => Queue::bulk(array_fill(0, 20, new BillOrder('a')));
+            $many(); if (pcntl_fork()) pcntl_wait($status); $many();""")
+        proxy.shutdown()
+    assert (len(connections), shop.counts()["length"]) == (2, 60)
 
 
-def test_nginx_tells_a_crash_from_a_job_that_never_arrived(shop):
-    server = shop.serve()
-    shop.evaluate("Scripted::dispatch(['crash']);")
-    job = shop.api.pop("shop:default", lease=600).json
-    assert shop.post("/insi/jobs", job, Authorization=f"Bearer {SECRET}") == 502
-    shop.kill(server)
-    until(lambda: shop.post("/insi/jobs", job) == 503, "all of PHP-FPM has ended")
+def test_the_driver_continues_the_jobs_of_the_adapter_of_110(shop):
+    releases = Path(binaries.SOURCE, "RELEASES").read_text()
+    commit = re.search(r"(?m)^1\.1\.0 .* (\w+)$", releases)[1]
+    old = "app/Insi/InsiServiceProvider.php"
+    show = ["git", "show", f"{commit}:examples/laravel/{old}"]
+    (shop.folder / old).write_bytes(subprocess.check_output(show, cwd=binaries.SOURCE))
+    shop.edit("config/app.php", "InsiQueueProvider", "InsiServiceProvider")
+    shop.evaluate("""Scripted::dispatch(['throw', 'ok']); BillOrder::dispatch('now');
+        BillOrder::dispatch('later')->delay(now()->addDays(90));""")
+    shop.skip_delay(shop.wait_delayed())
+    expect(shop.api.nack("shop:default", shop.api.pop("shop:default", lease=600).json["id"]), 200)
 
-
-def test_the_public_server_hides_the_route(shop):
-    shop.serve()
-    for path in ("/insi/jobs", "/insi/jobs/", "/index.php/insi/jobs", "/insi/%6Aobs"):
-        secret = f"Bearer {SECRET}"
-        assert shop.post(path, {"probe": True}, shop.public_port, Authorization=secret) == 404
+    shop.edit("config/app.php", "InsiServiceProvider", "InsiQueueProvider")
+    (shop.folder / old).unlink()
+    shop.work_until_idle()
+    assert [shop.words(key) for key in ("ran", "acked", "billed")] == [["ok"], ["ok"], ["now"]]
+    assert shop.counts()["delayed"] == 1
