@@ -110,7 +110,9 @@ def test_no_other_response_acks_or_writes(work, api, route):
         "is not valid HTTP": Answer(200, b"zz\r\n", {"Transfer-Encoding": "chunked"}),
         "HTTP": Answer(200, b"x", {"Transfer-Encoding": "unknown"}),
         "headers": Answer(200, b"0\r\n" + trailer * 2000, {"Transfer-Encoding": "chunked"}),
-        'more than 1 MiB outside of "do": {"outcome": "done", "more": [{}, {}': answer(outcome="done", more=[{}] * 300_000),
+        'more than 1 MiB outside of "do": {"outcome": "done", "more": [{}, {}': answer(
+            outcome="done", more=[{}] * 300_000
+        ),
         "invalid syntax": Answer(200, b'{"outcome":"done","do":[,]}'),
         "larger than 16 MiB": Answer(pieces=itertools.repeat(b" " * 65536)),
         "do[1] was refused": done(WRITE, {"call": "/check", "key": "none", "exists": True}),
