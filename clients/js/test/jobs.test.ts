@@ -149,6 +149,31 @@ test("a retrial keeps the finished run of the same attempt", async () => {
   expect(attempts).toEqual([1, 2, 3]);
 });
 
+// A postponed job repeats the number of its attempt, as does one whose last attempt has crashed.
+test.each([
+  ["postponed", "/queue/nack", { counts: false }, [1, 2]],
+  ["crashed", "/queue/extend", { lease: 0.001 }, [2, 3]],
+])("a job runs again after another consumer has %s", async (key, path, fields, expected) => {
+  const db = client();
+  const queue = db.queue(key, { lease: 600, maxAttempts: 3, dead: `${key}.dead` });
+  await queue.push("x");
+  if (expected[0] === 2) await (await queue.pop())?.nack({ delay: 0 });
+  const stop = new AbortController();
+  const attempts: number[] = [];
+  async function handler(job: Job): Promise<void> {
+    if (attempts.push(job.attempt) === 1) {
+      await db.call("/queue/extend", { key, id: job.attemptId, lease: 0.001 });
+      const other = await db.call("/queue/pop", { key, lease: 600, wait: 20, consumer: "other" });
+      await db.call(path, { key, id: (other as { id: string }).id, ...fields });
+    }
+    job.tx.set(key, `run ${attempts.length}`);
+  }
+  const working = queue.work(handler, { signal: stop.signal, onError: vi.fn() });
+  const written = await vi.waitUntil(() => db.get(key), 60_000).finally(() => stop.abort());
+  await working;
+  expect([written.text, attempts]).toEqual(["run 2", expected]);
+});
+
 test("an attempt fails once its commit has been refused for five minutes", async () => {
   const realNow = performance.now.bind(performance);
   let refusals = 0;
