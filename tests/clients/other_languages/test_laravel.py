@@ -2,6 +2,7 @@
 
 import http.server
 import re
+import signal
 import subprocess
 import threading
 from pathlib import Path
@@ -100,6 +101,46 @@ def test_a_job_that_outlasts_retry_after_runs_twice_and_writes_once(short_lease,
     assert [shop.words(key) for key in ("ran", "acked", "late")] == [[step, "ok"], ["ok"], ["ok"]]
     assert not shop.words("failed")
     assert "ran longer than retry_after" in (shop.folder / "slow.log").read_text()
+
+
+@pytest.mark.parametrize("fault", ["no answer", "timeout"])
+def test_a_job_whose_ack_has_committed_unseen_does_not_fail(database, shop, fault):
+    """queue:retry would repeat its writes."""
+
+    class Proxy(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            reply = shop.api.call("POST", self.path, body, {}, base="")
+            status, body = reply.status, reply.body
+            if (self.path, status) == ("/db/api/v1/transaction", 200):
+                status, body = (500, b"") if fault == "no answer" else (status, body)
+                if fault == "timeout":
+                    worker.send_signal(signal.SIGALRM)
+            self.send_response(status)
+            self.send_header("Content-Length", len(body))
+            self.end_headers()
+            self.wfile.write(body)
+
+    shop.evaluate("dispatch(new Scripted(['ok'], tries: 1));")
+    with http.server.HTTPServer(("127.0.0.1", 0), Proxy) as proxy:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        shop.env["INSI_ENDPOINT"] = f"http://127.0.0.1:{proxy.server_port}"
+        worker = shop.start(f"exec {shop.work_command()} --stop-when-empty")
+        assert worker.wait(60) == (0 if fault == "no answer" else -signal.SIGKILL)
+        proxy.shutdown()
+    assert (shop.words("acked"), shop.words("failed")) == (["ok"], [])
+    assert not shop.sql("SELECT exception FROM failed_jobs")
+
+
+def test_the_connection_may_have_another_name(shop):
+    shop.edit("config/queue.php", "'default' => 'insi'", "'default' => 'jobs'")
+    shop.edit("config/queue.php", "'insi' => [", "'jobs' => [")
+    (shop.folder / "app/Jobs/Plain.php").write_text(
+        "<?php namespace App\\Jobs; class Plain { function handle() { touch('ran'); } }"
+    )
+    shop.evaluate("Queue::push(new App\\Jobs\\Plain());")
+    shop.work_until_idle()
+    assert (shop.folder / "ran").exists()
 
 
 @pytest.mark.parametrize("seconds", ["null", "0", "86401"])
