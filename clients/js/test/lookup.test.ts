@@ -39,7 +39,8 @@ test.each([
 test.each([
   ["a broken connection", false],
   ["a refusal", true],
-])("after %s during the outage, the last address counts: %s", async (_, counts) => {
+  ["another cluster's 401", false],
+])("after %s during the outage, the last address counts: %s", async (fault, counts) => {
   const { lookup } = dns;
   let isDown = false;
   let requests = 0;
@@ -51,6 +52,7 @@ test.each([
     response.setHeader("connection", "close");
     if (!isDown || ++requests > 1) response.end(JSON.stringify({ data: "v", index: 1 }));
     else if (counts) refuse(response, 503, "NO_LEADER");
+    else if (fault.endsWith("401")) refuse(response, 401, "AUTHENTICATION_FAILED");
     else response.destroy();
   });
   onTestFinished(() => void vi.restoreAllMocks());
@@ -59,6 +61,7 @@ test.each([
   await client({ endpoints }).set("k", "v");
 
   isDown = true;
+  if (fault.endsWith("401")) await client({ endpoints }).get("k").catch(String);
   const read = client({ endpoints, timeout: counts ? 20 : 4 }).get("k");
   if (counts) await expect(read).resolves.toMatchObject({ value: "v" });
   else await expect(read).rejects.toThrow(Unavailable);
