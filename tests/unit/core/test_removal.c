@@ -114,3 +114,25 @@ Test(removal, begins_exactly_if_a_majority_of_the_remaining_voters_lives)
     }
     cr_assert_gt(refused, 50);
 }
+
+/* The next heartbeat may be due later than the request's timeout. */
+Test(removal, asks_the_peers_at_once_and_only_once)
+{
+    struct world world = {.voters = 3};
+    struct node *node = &world.node;
+    node_new(node, world.voters);
+    node_start(node);
+    node_lead(node);
+    beat(&world);
+    beat(&world);
+    const uint64_t asked_ns = ++node->now_ns;
+    for (unsigned turn = 0; turn < 2; turn++) {
+        const struct raft_event event = {.kind = RAFT_EVENT_CHANGE,
+                                         .now_ns = node->now_ns++,
+                                         .change = {RAFT_CHANGE_REMOVE, 3, asked_ns}};
+        cr_assert_eq(raft_step(node->raft, &event, &node->update), 0);
+        cr_assert_eq(node->update.refusal, RAFT_REFUSED_UNCONFIRMED);
+        cr_assert_eq(node->update.message_count, turn == 0 ? 2u : 0u);
+    }
+    node_free(node);
+}
