@@ -21,6 +21,7 @@ _KINDS = {
     "publish": trace.SpanKind.PRODUCER,
     "process": trace.SpanKind.CONSUMER,
     "run": trace.SpanKind.INTERNAL,
+    "step": trace.SpanKind.INTERNAL,
 }
 
 
@@ -92,7 +93,7 @@ class _Span:
 
 @dataclass(frozen=True)
 class Tracing:
-    """Makes spans for pushes, publishes and attempts, with the program's global propagator.
+    """Makes spans for pushes, publishes, attempts and steps, with the program's global propagator.
 
     The span of an attempt is linked to that of its push. With `as_child` it is also its child, so
     both are in one trace. `tracer_provider` replaces the global provider.
@@ -115,7 +116,7 @@ class Tracing:
     ) -> Span:
         """The library calls this, and the methods below."""
         attributes: dict[str, str | int] = {}
-        if operation != "run":
+        if _KINDS[operation] is not trace.SpanKind.INTERNAL:
             attributes = {
                 "messaging.system": "insi",
                 "messaging.operation.name": operation,
