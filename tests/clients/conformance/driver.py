@@ -78,6 +78,8 @@ class Ask:
         self.value, self.attempt = arguments.get("value"), arguments.get("attempt")
         self.event, self.headers = arguments.get("event"), arguments.get("headers") or {}
         self.span, self.tenant = arguments.get("span"), arguments.get("tenant")
+        self.run, self.step = arguments.get("run"), arguments.get("step")
+        self.results, self.error = arguments.get("results"), arguments.get("error")
         self.lost, self.stopping = threading.Event(), threading.Event()
 
     def answer(self, **members):

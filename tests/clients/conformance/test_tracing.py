@@ -14,6 +14,7 @@ from harness.wait import until
 
 from .driver import NAMES, PATIENCE
 from .proxy import Connection, Request, at_level, drop_answer, has, is_probe, reply, reset, swallow
+from .runs import Player, sleep, step
 from .test_headers import FULL, writes
 from .test_job_features import queue_of
 from .test_refusals import page
@@ -104,6 +105,30 @@ def test_attempts_are_linked_to_their_push_and_own_the_calls_of_their_job(db, dr
     assert not any(text in json.dumps(everything) for text in (SECRET, token))
     if driver.name in ("asyncio", "js"):  # the instrumentation works, and sees calls within a span
         assert push["id"] in [one["parent"] for one in everything if one["kind"] == "client"]
+
+
+@pytest.mark.extra
+def test_a_step_that_runs_is_a_span_below_its_attempt(db, driver):
+    jobs, later = queue_of(db), queue_of(db, name="later")
+    job, player = jobs("queue.push", value="v"), Player(jobs)
+    run = player.next()
+    (ask,) = run.begin("charge")
+    ask.answer(result=SECRET, calls=[{"op": "push", "queue": later, "value": "v"}])
+    run.results()
+    run.fail_step("mail", fail="no stamp")
+    run.reraise()
+    run = player.next()
+    run.passes(step("charge"))
+    run.suspends(sleep("nap"))
+    failed, suspended = wait_spans(driver, "process jobs", 2)
+    assert failed["error"] and suspended["error"] is None
+
+    charge, mail = [one for one in spans(driver) if one["name"].startswith("step ")]
+    assert (charge["name"], charge["kind"], charge["error"]) == ("step charge", "internal", None)
+    assert charge["attributes"] == {"messaging.message.id": job, "messaging.insi.attempt": 1}
+    assert charge["parent"] == mail["parent"] == failed["id"]
+    assert ask.span == spans(driver, "push later")[0]["parent"] == charge["id"]
+    assert "no stamp" in mail["error"] and SECRET not in json.dumps(spans(driver))
 
 
 @pytest.mark.expiry
