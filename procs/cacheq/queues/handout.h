@@ -32,6 +32,10 @@ struct lease_id handout_resolve(const struct cacheq *cacheq, struct lease_id id)
 int handout_describe(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
                      const struct queue_item *item, uint64_t lease_ms, bool shows_job,
                      struct popped *out);
+/* Whether a worker should start no job without steps, so that the queue's sleeping jobs have the
+ * space to end. Without delayed jobs, waiting would free nothing. It may write to the map. */
+int handout_is_crowded(struct cacheq *cacheq, const struct apply_context *context,
+                       const struct queue_view *queue, bool *is_crowded);
 
 /* Hands out an item that is in no database: adds it to the result, and leases it. */
 int handout_give(struct cacheq *cacheq, const struct apply_context *context,

@@ -74,6 +74,7 @@ struct json_parser {
     unsigned kept_depth;             /* depth given to json_keep_raw; 0: none */
     const char *kept_name;
     bool is_verbatim;          /* json_keep_verbatim */
+    bool is_bare;              /* json_check: no bracket follows the value */
     unsigned place;            /* index of the current item within the second bracket */
     struct json_value *values; /* in the order of the text: each name precedes its value */
     uint32_t count, capacity;
@@ -93,6 +94,11 @@ void json_keep_verbatim(struct json_parser *parser, const char *name, unsigned d
 
 /* Parses about `bytes` more of the text. */
 enum json_verdict json_parse(struct json_parser *parser, size_t bytes);
+
+/* Whether a text is one JSON value of any kind, as json_keep_verbatim would accept it as a member of
+ * a body. *bare is the value without the blanks around it. The text must be writable, but stays as
+ * it is. */
+bool json_check(struct slice text, struct slice *bare);
 
 /* Describes why a body was refused, without quoting the client's text. */
 void json_reason(const struct json_parser *parser, char out[JSON_REASON_BYTES]);
