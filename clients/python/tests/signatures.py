@@ -25,6 +25,24 @@ def threads(db: insi.Client, other: insi.aio.Client) -> None:
     db.tx().push(other.queue("q"), "v")  # type: ignore[arg-type]
 
 
+def steps(job: insi.Job) -> None:
+    assert_type(job.step("a", lambda tx: [1]), list[int])
+    assert_type(job.step("b", lambda tx: tx.set("k", "v")), None)
+    job.step("c", lambda: 1)  # type: ignore[call-overload]
+    job.wait("go")  # type: ignore[call-arg]
+
+
+async def awaited_steps(job: insi.aio.Job) -> None:
+    async def charge(tx: insi.aio.Tx) -> str:
+        return "receipt"
+
+    assert_type(await job.step("a", charge), str)
+    assert_type(await job.step("b", lambda tx: charge(tx)), str)
+    assert_type(await job.step("c", lambda tx: 1), int)
+    assert_type(await job.step("d", lambda tx: tx.set("k", "v")), None)
+    job.sleep("nap", 1)  # type: ignore[unused-coroutine]
+
+
 async def coroutines(db: insi.aio.Client) -> None:
     assert_type(await db.get("k"), insi.Entry | None)
     async for event in db.subscribe("t"):
