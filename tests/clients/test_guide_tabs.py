@@ -495,6 +495,30 @@ def _(example: Example, api: Client) -> None:
     assert example.shell.run("insic subscribe 'answer/*' --after 0 | grep -m 1 cancelled")
 
 
+@checks("Waiting for an approval")
+def _(example: Example, api: Client) -> None:
+    def skip_when_in(pause: str) -> None:
+        def is_there() -> list[dict[str, object]]:
+            found = api.all_items("refunds", state="delayed", journal="true")
+            return [item for item in found if item["journal"][-1].get("step") == pause]
+
+        (item,) = until(is_there, f"a job is in {pause}", 30)
+        skip = {"key": "refunds", "job": item["job"], "signal": "#skip", "value": "true"}
+        expect(api.post("/queue/signal", skip), 200)
+
+    fill(api, "refunds", 8, 9)
+    worker = example.start()
+    until(lambda: lengths(api, "refunds") == (0, 0, 2), "both jobs wait", 30)
+    worker.kill()
+    example.run(1)
+    example.start()
+    skip_when_in("#sleep before the survey")
+    skip_when_in("#wait 1 decision")
+    until(lambda: lengths(api, "refunds") == (0, 0, 0), "both jobs have ended", 30)
+    assert [api.get(f"refund/{order}").data for order in (8, 9)] == ["declined", "paid"]
+    assert example.printed() == ["90 refund 9"] and api.queue_peek("surveys").json["value"] == "9"
+
+
 @checks("Expiring old jobs")
 def _(example: Example, api: Client) -> None:
     example.run()

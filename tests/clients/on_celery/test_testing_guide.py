@@ -3,6 +3,7 @@
 import sys
 
 import pytest
+from guide_tabs import copy_refunds
 
 from harness.shell import scripts
 
@@ -64,6 +65,7 @@ def test_it():
 )
 def test_the_examples_pass(project, words, path):
     project.copy_blocks("python")
+    copy_refunds(project, "python")
     project.write("tasks.py", scripts("guide/celery.md", "python")[0])
     project.write("settings.py", SETTINGS)
     project.write("test_more.py", MORE)
@@ -73,7 +75,7 @@ def test_the_examples_pass(project, words, path):
         DJANGO_SETTINGS_MODULE="settings",
         CELERY_BROKER_URL=project.variables["SHOP_URL"],
     )
-    assert f" {11 if words else 14} passed" in printed
+    assert f" {12 if words else 15} passed" in printed
     assert ("django: version" in printed) == bool(path)
 
 
