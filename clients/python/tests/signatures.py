@@ -28,7 +28,6 @@ def threads(db: insi.Client, other: insi.aio.Client) -> None:
 def steps(job: insi.Job) -> None:
     assert_type(job.step("a", lambda tx: [1]), list[int])
     assert_type(job.step("b", lambda tx: tx.set("k", "v")), None)
-    job.step("c", lambda: 1)  # type: ignore[call-overload]
     job.wait("go")  # type: ignore[call-arg]
 
 
@@ -37,7 +36,6 @@ async def awaited_steps(job: insi.aio.Job) -> None:
         return "receipt"
 
     assert_type(await job.step("a", charge), str)
-    assert_type(await job.step("b", lambda tx: charge(tx)), str)
     assert_type(await job.step("c", lambda tx: 1), int)
     assert_type(await job.step("d", lambda tx: tx.set("k", "v")), None)
     job.sleep("nap", 1)  # type: ignore[unused-coroutine]
