@@ -20,6 +20,7 @@ const KINDS = {
   publish: SpanKind.PRODUCER,
   process: SpanKind.CONSUMER,
   run: SpanKind.INTERNAL,
+  step: SpanKind.INTERNAL,
 };
 
 /** What `suppressTracing` of the SDK sets. The API has no function for it. */
@@ -52,14 +53,17 @@ function linksTo(values: Context): Link[] {
 }
 
 function attributesOf({ type, name, job, attempt }: Operation): Attributes {
-  if (type === "run") return {};
+  const ofJob = {
+    ...(job && { "messaging.message.id": job }),
+    ...(attempt && { "messaging.insi.attempt": attempt }),
+  };
+  if (type === "run" || type === "step") return ofJob;
   return {
     "messaging.system": "insi",
     "messaging.operation.name": type,
     "messaging.operation.type": type === "process" ? "process" : "send",
     "messaging.destination.name": name,
-    ...(job && { "messaging.message.id": job }),
-    ...(attempt && { "messaging.insi.attempt": attempt }),
+    ...ofJob,
   };
 }
 
@@ -90,7 +94,7 @@ function spanOf(span: OtelSpan, parent: Context, hasOwnContext: boolean): Span {
   };
 }
 
-/** Makes spans for pushes, publishes and attempts, with the program's global propagator. */
+/** Makes spans for pushes, publishes, attempts and steps, with the program's global propagator. */
 export function tracing(options: TracingOptions = {}): Tracer {
   const names = ["asChild", "tracerProvider"];
   const {

@@ -6,6 +6,9 @@ export const now = (): number => performance.now() / 1000;
 /** A timer of more seconds would fire at once. */
 export const LONGEST_TIMER = 2 ** 31 / 1000 - 1;
 
+/** The server's limit for `delay`. */
+export const LONGEST_DELAY = 30 * 86400;
+
 /** Lets the program exit before the timer fires. Browsers lack this, and do not need it. */
 export const unref = (timer: unknown): void => (timer as { unref?(): void }).unref?.();
 

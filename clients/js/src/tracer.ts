@@ -6,8 +6,8 @@ import type { Stack } from "./stack.js";
 export type JobHeaders = Readonly<Record<string, string>>;
 
 export interface Operation {
-  type: "push" | "publish" | "process" | "run";
-  /** That of a queue, a topic or a task. */
+  type: "push" | "publish" | "process" | "run" | "step";
+  /** That of a queue, a topic, a task or a step. */
   name: string;
   /** The job's own. */
   headers?: JobHeaders | undefined;

@@ -55,6 +55,14 @@ const writeOptions = (a) => ({
   lock: objects.get(a.lock),
 });
 
+function errorOut(error) {
+  const { name: type, message, reason, call } = error;
+  const kinds = [Unavailable, BadRequest, Conflict, NotFound]
+    .filter((kind) => error instanceof kind)
+    .map((kind) => kind.name);
+  return { type, kinds, message, reason, call, error: error.error };
+}
+
 function crash(text) {
   throw new Error(text);
 }
@@ -76,19 +84,53 @@ function signalOf(id) {
   return stoppers.get(id).signal;
 }
 
+/** Resolves to the suite's answer. */
+function pose(id, question, number = ++questions) {
+  const answered = new Promise((resolve) => answerers.set(number, resolve));
+  write({ id, ask: number, with: { ...question, ...traces?.current() } });
+  return answered.finally(() => answerers.delete(number));
+}
+
+async function playStep(id, run, job, step, tx) {
+  const answer = await pose(id, { run, step, attempt: job.attempt });
+  if (answer.block)
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, answer.block * 1e3);
+  addCalls(job.tx, answer.job_calls ?? []);
+  addCalls(tx, answer.calls ?? []);
+  if (answer.fail !== undefined) throw new Error(answer.fail);
+  return answer.unstorable ? 1n : answer.result;
+}
+
+/** Performs the actions of an answer, and resolves to the answer about their outcome. */
+async function act(id, run, job, { calls = [], do: actions }) {
+  const ACTIONS = {
+    step: (a) => job.step(a.name, (tx) => playStep(id, run, job, a.name, tx)),
+    sleep: (a) => job.sleep(a.name, a.duration),
+    wait: (a) => job.wait(a.name, a.timeout),
+  };
+  addCalls(job.tx, calls);
+  const outcome = await Promise.all(actions.map((action) => ACTIONS[action.op](action))).then(
+    (results) => ({ results }),
+    (error) => ({ error }),
+  );
+  const error = outcome.error && errorOut(outcome.error);
+  const answer = await pose(id, { run, attempt: job.attempt, ...outcome, error });
+  if (answer.raise) throw outcome.error;
+  return answer;
+}
+
 /** Lets the suite play the user's function. */
 async function ask(id, question, job, isBlind) {
   const number = ++questions;
   const listening = new AbortController();
-  const answered = new Promise((resolve) => answerers.set(number, resolve));
-  write({ id, ask: number, with: { ...question, headers: job?.headers, ...traces?.current() } });
+  const answered = pose(id, { ...question, headers: job?.headers }, number);
   for (const name of job && !isBlind ? ["lost", "stopping"] : []) {
     const report = () => job[name].aborted && write({ id, [name]: number });
     job[name].addEventListener("abort", report, listening);
   }
-  const answer = await answered;
+  let answer = await answered;
   listening.abort();
-  answerers.delete(number);
+  while (answer.do) answer = await act(id, number, job, answer);
   if (job) addCalls(job.tx, answer.calls ?? []);
   if (answer.held) {
     const tx = objects.get(answer.client)?.tx() ?? job.tx;
@@ -125,6 +167,7 @@ const TX_CALLS = {
   counter_get: (tx, a) => tx.counterGet(a.key),
   delete_prefix: (tx, a) => tx.deletePrefix(a.prefix),
   now: (tx, a) => tx.now(objects.get(a.queue), a.ids),
+  signal: (tx, a) => tx.signal(objects.get(a.queue), a.id, a.name, a.data, { unique: a.unique }),
   retry: (tx, a) => tx.retry(objects.get(a.queue), a.ids),
   move: (tx, a) => tx.move(objects.get(a.queue), a.to, a.ids),
   remove: (tx, a) => tx.remove(objects.get(a.queue), a.ids),
@@ -248,6 +291,7 @@ const OPERATIONS = {
   "queue.schedule": (queue, { name, cron, value, order_key: orderKey, ...options }, id) =>
     queue.schedule(name, cron, valueIn(value), { ...options, orderKey, signal: signalOf(id) }),
   "queue.now": (queue, a) => queue.now(a.ids),
+  "queue.signal": (queue, a) => queue.signal(a.id, a.name, a.data, { unique: a.unique }),
   async "queue.pop"(queue, a, id) {
     const job = await queue.pop({ ...a, signal: signalOf(id) });
     return keep(id, job, jobOut(job));
@@ -392,11 +436,7 @@ async function serve({ id, on, op, args: { within, ...args } }) {
     const result = (await (within ? traces.within(within, perform) : perform())) ?? null;
     write({ id, result: typeof result === "bigint" ? String(result) : result });
   } catch (error) {
-    const { name: type, message, reason, call } = error;
-    const kinds = [Unavailable, BadRequest, Conflict, NotFound]
-      .filter((kind) => error instanceof kind)
-      .map((kind) => kind.name);
-    write({ id, error: { type, kinds, message, reason, call, error: error.error } });
+    write({ id, error: errorOut(error) });
   }
 }
 
