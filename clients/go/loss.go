@@ -37,9 +37,9 @@ func (c handlerContext) Value(key any) any {
 
 // checkLossUnseen fails if the handler may have seen the loss. The cluster would still take an ack.
 // It does not read the clock, because no handler has seen an end that the context does not yet show.
-func (j *Job) checkLossUnseen() error {
+func (j *Job) checkLossUnseen(who string) error {
 	if cause := context.Cause(j.lease.ctx); cause != nil && j.isWatched.Load() {
-		return fmt.Errorf("the handler returned after the loss of its lease: %w", cause)
+		return fmt.Errorf("%s returned after the loss of its lease: %w", who, cause)
 	}
 	return nil
 }

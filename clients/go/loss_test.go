@@ -45,7 +45,7 @@ func TestWhichUsesOfItsContextShowAHandlerTheLoss(t *testing.T) {
 					}
 					return nil
 				})
-				if err = errors.Join(err, job.checkLossUnseen()); (err != nil) != counts {
+				if err = errors.Join(err, job.checkLossUnseen("the handler")); (err != nil) != counts {
 					t.Errorf("%s %s a loss, with the timeout %v: %v", name, when, timeout, err)
 				}
 			}

@@ -82,6 +82,8 @@ func (c *Client) isFatal(err error) bool {
 }
 
 // isOutage reports whether a call has failed as any other would have, so that it may succeed later.
+func isFull(err error) bool { return isAny(err, ErrStorageFull, ErrQuotaExceeded) }
+
 func isOutage(err error) bool { return isAny(err, ErrUnavailable, ErrOutcomeUnknown) }
 
 // isPassingRefusal reports whether the endpoints have refused a call, and may not do so for ever.

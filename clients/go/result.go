@@ -136,7 +136,7 @@ func (tx *Tx) commitWithResults(ctx context.Context, jobs []*Job) (Commit, error
 	}
 	var commit Commit
 	send := func() (err error) {
-		if err = tx.checkNotDropped(); err == nil {
+		if err = tx.checkMayAck(); err == nil {
 			commit, err = whole.commit(ctx)
 		}
 		return err

@@ -23,7 +23,10 @@ import (
 	"insi.internal/insi"
 )
 
-const messageID = attribute.Key("messaging.message.id")
+const (
+	messageID = attribute.Key("messaging.message.id")
+	attempt   = attribute.Key("messaging.insi.attempt")
+)
 
 // An Option configures [NewTracer].
 type Option func(*config)
@@ -42,7 +45,7 @@ func WithTracerProvider(provider trace.TracerProvider) Option {
 	return func(c *config) { c.provider = provider }
 }
 
-// NewTracer returns a tracer that makes spans for pushes, publishes and attempts.
+// NewTracer returns a tracer that makes spans for pushes, publishes, attempts and steps.
 func NewTracer(options ...Option) insi.Tracer {
 	cfg := config{provider: otel.GetTracerProvider()}
 	for _, option := range options {
@@ -99,6 +102,9 @@ func describe(operation insi.Operation) (trace.SpanKind, []attribute.KeyValue) {
 	if operation.Type == "run" {
 		return trace.SpanKindInternal, nil
 	}
+	if operation.Type == "step" {
+		return trace.SpanKindInternal, []attribute.KeyValue{messageID.String(operation.JobID), attempt.Int(operation.Attempt)}
+	}
 	attributes := []attribute.KeyValue{
 		attribute.String("messaging.system", "insi"),
 		attribute.String("messaging.operation.name", operation.Type),
@@ -111,7 +117,7 @@ func describe(operation insi.Operation) (trace.SpanKind, []attribute.KeyValue) {
 		attributes = append(attributes, messageID.String(operation.JobID))
 	}
 	return trace.SpanKindConsumer, append(attributes, attribute.String("messaging.operation.type", "process"),
-		attribute.Int("messaging.insi.attempt", operation.Attempt))
+		attempt.Int(operation.Attempt))
 }
 
 type span struct {

@@ -411,6 +411,8 @@ func (r request) queue(queue queue, op string) (any, error) {
 		return nil, queue.Schedule(r.ctx, r.Name, times, r.Value, r.pushOptions())
 	case "now":
 		return queue.Now(r.ctx, r.IDs...)
+	case "signal":
+		return nil, queue.SignalWith(r.ctx, r.ID, r.Name, r.Data, insi.SignalOptions{Unique: r.Unique})
 	case "pop":
 		job, err := queue.Pop(r.ctx, wait)
 		if errors.Is(err, insi.ErrQueueEmpty) {
@@ -485,6 +487,9 @@ func (r request) handle(ctx context.Context, job *insi.Job) error {
 		lost = ctx.Done()
 	}
 	answer, err := r.ask(with, lost, job.Stopping())
+	if answer.Do != nil {
+		answer, err = (&run{request: r, job: job, number: answer.Answer}).play(ctx, answer)
+	}
 	addCalls(job.Tx, answer.Calls)
 	switch {
 	case answer.Held != nil && answer.Client == 0:
@@ -601,6 +606,8 @@ func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
 			tx.DeletePrefix(c.Prefix)
 		case "now":
 			tx.Now(kept[queue](c.Queue).Name(), c.IDs...)
+		case "signal":
+			tx.SignalWith(kept[queue](c.Queue).Name(), c.ID, c.Name, c.Data, insi.SignalOptions{Unique: c.Unique})
 		case "retry":
 			tx.Retry(kept[queue](c.Queue).Name(), c.IDs...)
 		case "move":

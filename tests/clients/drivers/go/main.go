@@ -38,6 +38,12 @@ type message struct {
 	Client int64
 	Ignore bool
 	FanIn  string `json:"fan_in"`
+
+	Do                []arguments
+	Raise, Unstorable bool
+	Result            json.RawMessage
+	JobCalls          []arguments `json:"job_calls"`
+	Block             seconds
 }
 
 // arguments has those of all requests, and of the calls of a transaction.

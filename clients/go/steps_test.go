@@ -1,0 +1,213 @@
+package insi_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"math/big"
+	"runtime"
+	"sync"
+	"testing"
+	"time"
+
+	"insi.internal/insi"
+)
+
+// runOnce is workOnce for steps, which do not begin once the worker stops.
+func runOnce(t *testing.T, handle func(context.Context, *insi.Job) error, options ...insi.QueueOption) *insi.Client {
+	db := connect(t, insi.WithLogger(slog.New(slog.DiscardHandler)))
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	must(db.Queue("q").Push(ctx, nil))
+	wantErr(t, db.Queue("q", options...).Work(ctx, 1, func(ctx context.Context, job *insi.Job) error {
+		defer stop()
+		return handle(ctx, job)
+	}))
+	return db
+}
+
+func popNew(t *testing.T) (*insi.Client, *insi.Job) {
+	db := connect(t, insi.WithLogger(slog.New(slog.DiscardHandler)))
+	queue := db.Queue("q", insi.WithDead("dead"))
+	must(queue.Push(t.Context(), nil))
+	return db, must(queue.Pop(t.Context(), 0))
+}
+
+func countStep(tx *insi.Tx) (any, error) {
+	tx.Add("steps", 1)
+	return nil, nil
+}
+
+func wantSteps(t *testing.T, db *insi.Client, count int64) {
+	t.Helper()
+	want(t, must(db.Counter("steps").Get(t.Context())), count)
+}
+
+func TestStepsOfManyGoroutinesCommitOnceAndMayReadTheAttempt(t *testing.T) {
+	t.Parallel()
+	db, job := popNew(t)
+	ctx := t.Context()
+	for range 2 { // the second run skips them all
+		wantErr(t, job.Nack(ctx, 0, nil))
+		job = must(db.Queue("q").Pop(ctx, 0))
+		want(t, job.Attempt, 2)
+		var group sync.WaitGroup
+		for number := range 20 {
+			group.Add(1)
+			go func() {
+				defer group.Done()
+				got, err := insi.Step(ctx, job, fmt.Sprint("part ", number), func(tx *insi.Tx) ([2]int, error) {
+					tx.Add("steps", 1)
+					return [2]int{number, job.Attempt}, nil
+				})
+				if err != nil || got[0] != number {
+					t.Errorf("part %d got %v, %v", number, got, err)
+				}
+			}()
+		}
+		group.Wait()
+	}
+	wantErr(t, job.Ack(ctx))
+	wantSteps(t, db, 20)
+}
+
+func TestStepThatItsHandlerLeavesBehindIsRecordedAndFailsTheAttempt(t *testing.T) {
+	t.Parallel()
+	for text, end := range map[string]func(){"without waiting": func() {}, "panic: oops": func() { panic("oops") }} {
+		db := runOnce(t, func(ctx context.Context, job *insi.Job) error {
+			ctx, cancel := context.WithCancel(ctx) // as an errgroup does
+			defer cancel()
+			began := make(chan struct{})
+			go insi.Step(ctx, job, "slow", func(tx *insi.Tx) (any, error) {
+				close(began)
+				<-job.Stopping()
+				return countStep(tx)
+			})
+			<-began
+			end()
+			return nil
+		})
+		wantText(t, failure(t, db), text)
+		wantSteps(t, db, 1)
+	}
+}
+
+func TestStepThatPanicsOrEndsItsGoroutineFailsAndMayBeTriedAgain(t *testing.T) {
+	t.Parallel()
+	db, job := popNew(t)
+	for text, crash := range map[string]func(){"panic: oops": func() { panic("oops") }, "Goexit": runtime.Goexit} {
+		_, err := insi.Step(t.Context(), job, "crash", func(tx *insi.Tx) (any, error) {
+			defer crash()
+			return countStep(tx)
+		})
+		wantText(t, fmt.Sprint(err), text)
+		wantText(t, fmt.Sprint(err), t.Name())
+	}
+	must(insi.Step(t.Context(), job, "crash", countStep))
+	wantErr(t, job.Ack(t.Context()))
+	wantSteps(t, db, 1)
+}
+
+func TestIgnoredSuspensionRunsNoStepAndCommitsNothing(t *testing.T) {
+	t.Parallel()
+	db := runOnce(t, func(ctx context.Context, job *insi.Job) error {
+		job.Tx.Add("steps", 1)
+		bySleep := job.Sleep(ctx, "nap", math.MaxInt64)
+		if _, byStep := insi.Step(ctx, job, "mail", countStep); bySleep != insi.ErrSuspended || byStep != bySleep {
+			t.Errorf("got the errors %v and %v", bySleep, byStep)
+		}
+		return nil
+	})
+	want(t, failure(t, db), "")
+	wantSteps(t, db, 0)
+}
+
+type panicsInJSON struct{}
+
+func (panicsInJSON) MarshalJSON() ([]byte, error) { panic("oops") }
+
+func TestResultThatDoesNotMarshalMakesADeadLetter(t *testing.T) {
+	t.Parallel()
+	for _, result := range []any{math.NaN(), make(chan int), panicsInJSON{}} {
+		db, job := popNew(t)
+		_, err := insi.Step(t.Context(), job, "report", func(tx *insi.Tx) (any, error) {
+			tx.Add("steps", 1)
+			return result, nil
+		})
+		wantErr(t, err, insi.ErrSuspended)
+		wantText(t, must(db.Queue("dead").Item(t.Context(), job.ID)).Error, `step "report" has run, but cannot be stored`)
+		wantSteps(t, db, 0)
+	}
+}
+
+func TestResultPassesThroughJSONInTheFirstRunToo(t *testing.T) {
+	t.Parallel()
+	type receipt struct {
+		Total  big.Int // its MarshalJSON needs a pointer
+		secret string
+	}
+	db, job := popNew(t)
+	ctx := t.Context()
+	got := must(insi.Step(ctx, job, "charge", func(*insi.Tx) (receipt, error) {
+		return receipt{*big.NewInt(math.MaxInt64), "lost"}, nil
+	}))
+	want(t, got.Total.Int64(), math.MaxInt64)
+	want(t, got.secret, "")
+
+	wantErr(t, job.Nack(ctx, 0, nil))
+	job = must(db.Queue("q").Pop(ctx, 0))
+	_, err := insi.Step(ctx, job, "charge", func(*insi.Tx) (string, error) { return "another type", nil })
+	wantText(t, fmt.Sprint(err), `cannot decode the result of step "charge"`)
+	wantErr(t, job.Ack(ctx), err)
+}
+
+func TestTxOfAStepCommitsOnlyWithItAndCountsItsOwnCalls(t *testing.T) {
+	t.Parallel()
+	db, job := popNew(t)
+	ctx := t.Context()
+	_, err := insi.Step(ctx, job, "pay", func(tx *insi.Tx) (insi.Commit, error) { return tx.Add("steps", 1).Commit(ctx) })
+	wantErr(t, err, insi.ErrBadRequest)
+	_, err = insi.Step(ctx, job, "pay", func(tx *insi.Tx) (any, error) { return tx.Add("steps", 1).Take("stock", 1), nil })
+	wantErr(t, err, insi.ErrInsufficient)
+	want(t, err.(*insi.Error).Call, 1)
+	var kept *insi.Tx
+	must(insi.Step(ctx, job, "pay", func(tx *insi.Tx) (any, error) { kept = tx; return countStep(tx) }))
+	kept.Add("steps", 1)
+	wantText(t, fmt.Sprint(job.Ack(ctx)), "after the step had returned")
+	wantSteps(t, db, 1)
+}
+
+func TestStepThatReturnsAfterItHasSeenItsTimeoutIsNotRecorded(t *testing.T) {
+	t.Parallel()
+	ended := make(chan error, 1)
+	db := runOnce(t, func(ctx context.Context, job *insi.Job) error {
+		_, err := insi.Step(ctx, job, "import", func(tx *insi.Tx) (any, error) {
+			<-tx.Context().Done()
+			return countStep(tx)
+		})
+		ended <- err
+		return err
+	}, insi.WithJobTimeout(100*time.Millisecond), insi.WithRetryDelay(func(*insi.Job) time.Duration { return time.Hour }))
+	wantErr(t, <-ended, insi.ErrLeaseLost)
+	wantSteps(t, db, 0)
+}
+
+func TestHandlerMayContinueAfterASignalOfTheWrongType(t *testing.T) {
+	t.Parallel()
+	db, job := popNew(t)
+	ctx, queue := t.Context(), db.Queue("q")
+	wantErr(t, queue.Signal(ctx, job.ID, "amount", (*int)(nil)), insi.ErrBadRequest)
+	must(db.Tx().Signal("q", job.ID, "amount", "seven").Signal("q", job.ID, "amount", 7).Commit(ctx))
+	_, err := job.Wait(ctx, "amount", time.Hour, nil)
+	wantErr(t, err, insi.ErrSuspended)
+
+	job = must(queue.Pop(ctx, 0))
+	var amount int
+	hasCome, err := job.Wait(ctx, "amount", time.Hour, &amount)
+	want(t, hasCome && errors.Is(err, insi.ErrBadRequest), true)
+	want(t, must(job.Wait(ctx, "amount", time.Hour, &amount)), true)
+	want(t, amount, 7)
+	wantErr(t, job.Ack(ctx))
+}
