@@ -32,9 +32,10 @@ def db(scope):
 
 def until(condition):
     deadline = time.monotonic() + 30
-    while not condition():
+    while not (result := condition()):
         assert time.monotonic() < deadline, "the condition has not come true"
         time.sleep(0.005)
+    return result
 
 
 class Balancer:
