@@ -21,7 +21,7 @@ def wait(name, timeout=600):
 
 
 def is_suspension(ask):
-    return bool(ask.error) and ask.error["type"].endswith("Suspended")
+    return bool(ask.error) and ask.error["type"].lower().endswith("suspended")
 
 
 class Run:

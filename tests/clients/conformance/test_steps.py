@@ -180,7 +180,7 @@ def test_below_level_12_no_step_runs(connect, api, proxy):
     run = Player(jobs).next()
     sending = jobs.start("queue.signal", id=job, name="go", data=1)
     assert "1.2.0" in run.refuses(step("a"))
-    sending.error("UpgradePending")
+    sending.error("UpgradePending", "Unavailable")
     run.end()
     assert "journal" not in wait_dead(api, job)
 
@@ -326,7 +326,7 @@ def test_a_failed_step_may_be_tried_again(db, api):
     run = Player(begin(db)[0]).next()
     assert "declined" in run.fail_step("charge", calls=EFFECT, fail="declined")
     run.fail_step("charge", calls=[*EFFECT, {"op": "create", "key": "taken", "value": "2"}])
-    assert "Conflict" in run.ask.error["type"]
+    assert "conflict" in run.ask.error["type"].lower()
     run.step("charge", calls=EFFECT)
     run.step("mail")
     run.end()

@@ -10,7 +10,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import NAMES, PATIENCE, also_green
+from .driver import PATIENCE, also_green
 from .proxy import drop_answer, has, reply, with_json
 from .runs import (
     Player,
@@ -29,9 +29,6 @@ from .test_job_features import queue_of
 from .test_jobs import EFFECT
 from .test_schedules import wait_logged
 from .test_steps import begin, signal
-
-# No handler can keep a worker in Go from renewing, so it keeps no late work.
-STALLING = [name for name in NAMES if name != "go"]
 
 
 def end_lease(api, proxy):
@@ -70,7 +67,6 @@ def test_the_timeout_applies_to_each_run_and_records_no_running_step(db, api):
 
 
 @pytest.mark.expiry
-@pytest.mark.parametrize("name", STALLING)
 def test_a_late_step_is_recorded_if_the_same_worker_gets_the_job_again(db, api, proxy):
     jobs, job = begin(db, max_attempts=9, lease=600)
     for _ in range(2):  # the first step then resets the attempt's number, but only in the handler
@@ -94,10 +90,12 @@ def test_a_late_step_is_recorded_if_the_same_worker_gets_the_job_again(db, api, 
 
 @pytest.mark.long
 @pytest.mark.timing
-def test_a_step_that_blocks_its_worker_for_longer_than_the_lease_runs_once(db, api):
-    player = Player(begin(db, max_attempts=3, lease=1)[0], concurrency=2)
+def test_a_step_that_blocks_its_worker_for_longer_than_the_lease_runs_once(db, api, proxy):
+    """It also outlasts the lease of the next attempt, which the worker's waiting pop has got."""
+    player = Player(begin(db, max_attempts=9, lease=1)[0], concurrency=4)
     run = player.next()
-    run.begin("charge")[0].answer(block=2.5, calls=EFFECT)
+    proxy.wait_for(has("/queue/pop"), 2)
+    run.begin("charge")[0].answer(block=3, calls=EFFECT)
     if run.outcome().error:
         run.reraise()
         run = player.next()

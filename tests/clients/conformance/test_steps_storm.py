@@ -229,6 +229,7 @@ def held_by(api, process):
 
 @pytest.mark.long
 @pytest.mark.slow
+@pytest.mark.expiry
 @pytest.mark.timeout(900)
 def test_no_finished_step_runs_again_and_no_signal_is_lost(make_cluster, make_proxy, get_driver):
     cluster = make_cluster(3).start()
