@@ -19,18 +19,6 @@
 
 /* ---- publish ---- */
 
-/* A text from a file may begin with a byte order mark, which is not JSON. */
-static int publish_check_json(struct slice *text)
-{
-    json_error_t problem;
-    int error = input_skip_mark(text, "<data>");
-    if (error != 0 || json_text_check(*text, &problem))
-        return error;
-    print_error("Error", "<data> is not valid JSON: %d:%d: %s", problem.line, problem.column,
-                problem.text);
-    return E_USAGE;
-}
-
 /* Copies the data unchanged, so that no number is converted to a double. */
 static void publish_encode(struct buf *out, const json_t *fields, struct slice data)
 {
@@ -51,7 +39,7 @@ int command_publish(struct client *client, struct arguments *arguments)
     int error = arguments_value(arguments, 1, &data);
     struct slice text = slice_of(json_string_value(data), json_string_length(data));
     if (error == 0 && is_json)
-        error = publish_check_json(&text);
+        error = input_check_json_argument(&text, "<data>");
     error = error != 0 ? error : condition_take(arguments, call.path, &call.conditions);
     if (error == 0 && !is_json)
         json_object_set(call.body, "data", data);

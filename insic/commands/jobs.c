@@ -78,12 +78,17 @@ static void jobs_shorten_error(json_t *item)
 static void jobs_describe(json_t *item)
 {
     char size[AMOUNT_BYTES];
+    const json_t *journal_bytes = json_object_get(item, "journal_bytes");
     json_int_t priority = json_integer_value(json_object_get(item, "priority"));
     if (priority != 0)
         json_object_set_new(item, "priority", json_sprintf("%" JSON_INTEGER_FORMAT, priority));
     command_describe_seconds(item, "age");
     command_describe_seconds(item, "due");
     command_describe_seconds(item, "held");
+    if (json_is_integer(journal_bytes)) {
+        amount_print_size(size, (uint64_t)json_integer_value(journal_bytes));
+        json_object_set_new(item, "journal_bytes", json_string(size));
+    }
     if (json_object_get(item, "value") && !json_object_get(item, "encoding"))
         return;
     amount_print_size(size, (uint64_t)json_integer_value(json_object_get(item, "bytes")));
@@ -135,12 +140,12 @@ static int jobs_print_table(struct client *client, struct call call, uint64_t li
 static int jobs_print_list(struct client *client, const char *key, const char *state,
                            const char *order_key, uint64_t limit)
 {
-    static const char *const members[] = {"job",   "attempts", "state",    "priority", "age",
-                                          "due",   "held",     "consumer", "unique",   "order_key",
-                                          "batch", "from",     "value",    "error",    NULL};
-    static const char *const titles[] = {"JOB",   "ATTEMPTS", "STATE",    "PRIORITY", "AGE",
-                                         "DUE",   "HELD",     "CONSUMER", "UNIQUE",   "ORDER-KEY",
-                                         "BATCH", "FROM",     "VALUE",    "ERROR",    NULL};
+    static const char *const members[] = {
+        "job",    "attempts",  "state", "priority", "age",           "due",   "held",  "consumer",
+        "unique", "order_key", "batch", "from",     "journal_bytes", "value", "error", NULL};
+    static const char *const titles[] = {
+        "JOB",    "ATTEMPTS",  "STATE", "PRIORITY", "AGE",     "DUE",   "HELD",  "CONSUMER",
+        "UNIQUE", "ORDER-KEY", "BATCH", "FROM",     "JOURNAL", "VALUE", "ERROR", NULL};
     char *query = URL_QUERY("key", key, "state", state, "order_key", order_key, "max_bytes",
                             client->options->json ? NULL : JOBS_VALUE_BYTES_MAX);
     const struct call call = {.path = "/queue/items",
@@ -199,7 +204,8 @@ static int jobs_print_one(struct client *client, const char *key, const char *jo
     static const char *const members[] = {
         "job",    "state",     "attempts", "priority", "age",     "due",   "held",  "consumer",
         "unique", "order_key", "batch",    "from",     "headers", "value", "error", NULL};
-    char *query = URL_QUERY("key", key, "job", job);
+    /* The request is not strict, so an older node ignores "journal". */
+    char *query = URL_QUERY("key", key, "job", job, "journal", raw ? NULL : "true");
     json_t *answer = NULL;
     int error =
         client_call(client, &(struct call){.path = "/queue/items", .query = query}, &answer);
@@ -214,6 +220,10 @@ static int jobs_print_one(struct client *client, const char *key, const char *jo
         print_json_value(stdout, json_object_get(item, "value"));
     } else if (error == 0 && !client->options->json) {
         jobs_print_members(item, members);
+        if (json_object_get(item, "journal")) {
+            putchar('\n');
+            jobs_print_journal(json_object_get(item, "journal"));
+        }
     }
     json_decref(answer);
     free(query);

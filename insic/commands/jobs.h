@@ -17,4 +17,7 @@ void jobs_summarize(json_t *item);
 /* Prints a line for each of these members that the item has. The list ends with NULL. */
 void jobs_print_members(json_t *item, const char *const *members);
 
+/* Prints the entries of a journal as a table, and changes them for that (queue_steps.c). */
+void jobs_print_journal(json_t *journal);
+
 #endif

@@ -101,7 +101,10 @@ static json_int_t transaction_level(struct slice body)
                  {"/queue/batch/seal", "key", BATCHES_LEVEL},
                  {"/queue/batch/cancel", "key", BATCHES_LEVEL},
                  {"/queue/batch/delete", "key", BATCHES_LEVEL},
-                 {"/queue/new", "keep_runs", RUNS_LEVEL}};
+                 {"/queue/new", "keep_runs", RUNS_LEVEL},
+                 {"/queue/push", "journal", STEPS_LEVEL},
+                 {"/queue/step", "key", STEPS_LEVEL},
+                 {"/queue/signal", "key", STEPS_LEVEL}};
     struct slice calls, call = {0}, value;
     json_int_t level = 0;
     CHECK(json_text_member(body, "do", &calls));

@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/os/file.h"
+#include "insic/text/json_text.h"
 #include "insic/text/print.h"
 
 #define INPUT_CONFIG_BYTES_MAX (4 << 20)
@@ -48,6 +49,17 @@ int input_refuse_json(const char *name, const json_error_t *problem)
     if (json_error_code(problem) == json_error_end_of_input_expected)
         print_note("It must be one JSON value; 'jq -s .' makes an array of several.");
     return E_INVALID;
+}
+
+int input_check_json_argument(struct slice *text, const char *name)
+{
+    json_error_t problem;
+    int error = input_skip_mark(text, name);
+    if (error != 0 || json_text_check(*text, &problem))
+        return error;
+    print_error("Error", "%s is not valid JSON: %d:%d: %s", name, problem.line, problem.column,
+                problem.text);
+    return E_USAGE;
 }
 
 static void input_report(const char *message, void *arg)

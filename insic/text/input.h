@@ -19,6 +19,10 @@ int input_skip_mark(struct slice *text, const char *name);
 /* Reports the place at which a text is not valid JSON. Returns E_INVALID. */
 int input_refuse_json(const char *name, const json_error_t *problem);
 
+/* For an argument that must be JSON. It may come from a file, so this skips a byte order mark.
+ * Returns E_USAGE, or an error like input_skip_mark, after reporting it. */
+int input_check_json_argument(struct slice *text, const char *name);
+
 /* Reads the configuration: --config, else cluster.yaml, else insi-data/cluster.yaml (which `insid
  * --host` writes for a development node), else CONFIG_SYSTEM_FILE. *found is false if no file was
  * named and none exists. Returns E_IO or E_INVALID after reporting the error. Call config_fini in

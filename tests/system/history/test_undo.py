@@ -19,6 +19,7 @@ from harness.load import SteadyWrites
 from harness.restoring import back_up
 from harness.terminal import on_a_terminal
 from harness.wait import until
+from harness.waiting_jobs import begin, item, pause, send, step
 from insic_tool import INSIC
 
 NOBODY = 65534
@@ -206,6 +207,18 @@ def test_a_queue_that_was_created_again_with_other_settings_is_not_ok(mistake):
     run = mistake.undo("queue", "q", "--yes", "--exit-codes", "--before", before)
     assert run.status == 3 and run.text.endswith("Done, but 1 queue has other settings\n")
     assert '"max_leased":3' in run.error
+
+
+@pytest.mark.extra
+def test_purged_jobs_return_with_their_steps_and_take_signals(mistake):
+    root, steps = mistake.root, [step("charge", "r" * 1000), pause("#wait 1 packed")]
+    index_of(root.queue_new("q"))
+    begin(root, "q", "order", *steps)
+    run = mistake.undo("queue", "q", "--yes", "--before", index_of(root.queue_purge("q")))
+    assert run.status == 0 and "signals to the old ids" in run.error, run
+    [job], packed = root.all_items("q"), {"signal": "packed", "value": "true"}
+    index_of(send(root, "q", job["job"], packed))
+    assert item(root, "q", job["job"])["journal"] == [*steps, packed]
 
 
 @pytest.mark.extra

@@ -21,9 +21,10 @@ from harness.rescue import rescue_node
 from harness.restoring import back_up
 from harness.terminal import on_a_terminal
 from harness.wait import until
+from harness.waiting_jobs import begin, pause, record, send, signal, step
 from insic_tool import INSIC
 
-TENANTS = 28
+TENANTS = 31
 STATES = "leased", "ready", "delayed", "blocked"
 
 
@@ -345,6 +346,65 @@ def test_parts_return_with_their_markers_and_a_final_job_with_a_warning(pair):
     assert found.keys() == {*markers, "q/copied"}
     assert all(value.items() <= found[key].items() for key, value in markers.items())
     assert pair.run("queue", "final", "--dry-run").error.count("final jobs of fan-outs") == 1
+
+
+def journals_of(client, queue, state="ready"):
+    found = client.all_items(queue, state=state, journal="true", max_bytes=100)
+    return {job.get("value"): job.get("journal") for job in found}
+
+
+def test_journals_return_and_a_job_with_steps_comes_ready(pair):
+    """A signal would not end the delay of a push, and a merge would drop a signal."""
+    past, now = pair.past, pair.now
+    for client in past, now:
+        ok(client.queue_new("q"))
+    steps = [step("charge", 'é "\n'), pause("#wait 1 packed")]
+    begin(past, "q", "waits", *steps)
+    early = [signal("packed", unique="event")]
+    later = ok(past.push("q", "later", delay=3600, unique="once"))["job"]
+    ok(send(past, "q", later, early[0]))
+    ok(past.push("q", "plain"))
+    ok(now.push("q", "newer", unique="once"))
+    for flags in ["--dry-run"], []:
+        run = pair.run("queue", "q", *flags)
+        assert run.status == 0 and run.error.count("signals to the old ids") == 1, run
+    assert journals_of(now, "q") == {"newer": None, "plain": None, "waits": steps}
+    assert journals_of(now, "q", "delayed") == {"later": early}
+
+
+@pytest.mark.extra
+def test_journals_at_their_limits_return(pair):
+    """So do many short ones, whose entries exceed the JSON values of one request."""
+    entries = [signal("s", 1, unique=str(number)) for number in range(5000)]
+    long = [step(f"{number:04}", "r" * 806) for number in range(5000)]
+    spare = (4 << 20) - len(json.dumps(long, separators=(",", ":"))) + 1
+    long[0] = step("0000", "r" * (806 + spare))
+    ok(pair.past.queue_new("q"))
+    ok(pair.past.push("q", "entries", journal=entries))
+    job = ok(pair.past.push("q", "v" * 3_000_000, journal=long))["job"]
+    assert pair.past.queue_items("q", job=job, values="false").data[0]["journal_bytes"] == 4 << 20
+    short = [step(name, 1) for name in "abcdefghijklmnopqrstuvwxyz"]
+    for number in range(0, 1000, 100):
+        push_all(pair.past, "q", [{"value": str(number + n), "journal": short} for n in range(100)])
+    assert pair.copy("queue", "q")["jobs"] == (1002, 0, 0)
+    assert journals_of(pair.now, "q") == journals_of(pair.past, "q")
+
+
+@pytest.mark.extra
+def test_a_job_that_exceeds_one_request_stops_the_copy_until_the_limit_is_raised(
+    pair, make_cluster
+):
+    entry = step("charge", "r" * ((4 << 20) - 100))
+    ok(pair.past.queue_new("q"))
+    ok(send(pair.past, "q", ok(pair.past.push("q", "v" * (4 << 20)))["job"], signal("packed")))
+    record(pair.past, ok(pair.past.pop("q", lease=600)), entry)
+    run = pair.run("queue", "q")
+    assert run.status == 1 and "PAYLOAD_TOO_LARGE" in run.error, run
+    assert pair.now.all_items("q") == []
+    pair.cluster = make_cluster(limits={"maxBody": "9MiB"}).start()
+    assert pair.copy("tenant", pair.scope, "--api-keys")["jobs"] == (1, 0, 0)
+    with closing(pair.cluster.nodes[0].client(pair.token)) as moved:
+        assert journals_of(moved, "q") == {None: [signal("packed"), entry]}
 
 
 def test_keep_runs_returns_without_the_runs(pair):
