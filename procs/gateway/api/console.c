@@ -29,6 +29,7 @@
     X(job_cells, js, CONSOLE_SCRIPT)                                                               \
     X(job_search, js, CONSOLE_SCRIPT)                                                              \
     X(jobs, js, CONSOLE_SCRIPT)                                                                    \
+    X(journal, js, CONSOLE_SCRIPT)                                                                 \
     X(json, js, CONSOLE_SCRIPT)                                                                    \
     X(list, js, CONSOLE_SCRIPT)                                                                    \
     X(locks, js, CONSOLE_SCRIPT)                                                                   \

@@ -15,7 +15,7 @@ import { address, currentRoute } from "./route.js";
 import { tenantsView, VISIT_SECONDS } from "./tenants.js";
 import { usageView } from "./usage.js";
 import { cacheView, valuesView } from "./values.js";
-import { hasLevel, Heading, refresh, repeat, RUNS_LEVEL } from "./view.js";
+import { hasLevel, Heading, refresh, repeat, STEPS_LEVEL } from "./view.js";
 
 /** @typedef {import("./view.js").Session} Session */
 /** @typedef {Pick<Session, "client" | "who" | "cluster">} Account */
@@ -88,7 +88,7 @@ function showView(session) {
  * @param {Account} account
  */
 async function learnLevel({ client, cluster }) {
-  if (!hasLevel({ cluster }, RUNS_LEVEL)) cluster.level = (await client.get("/healthz")).level;
+  if (!hasLevel({ cluster }, STEPS_LEVEL)) cluster.level = (await client.get("/healthz")).level;
 }
 
 /** @param {Session} session */

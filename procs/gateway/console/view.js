@@ -75,8 +75,11 @@ export const NEW_LIMITS_LEVEL = 7;
 /** The level that brings rate limits and batches. */
 export const RATES_LEVEL = 10;
 
-/** The level that brings past runs. It is the highest that the console asks for. */
+/** The level that brings past runs. */
 export const RUNS_LEVEL = 11;
+
+/** The level that brings steps and signals. It is the highest that the console asks for. */
+export const STEPS_LEVEL = 12;
 
 /** @param {Pick<Session, "cluster">} session @param {number} level */
 export const hasLevel = ({ cluster }, level) => (cluster.level ?? 0) >= level;

@@ -13,6 +13,9 @@ from .wait import WAIT_SECONDS, Timeout, until
 
 KEY_CODES = {"Tab": 9, "Enter": 13, "Escape": 27}
 DESK, PHONE = (1200, 800), (360, 740)
+MARKUP = "<img src=x onerror=alert(1)>&amp; +%2F#?é"
+TOO_WIDE = f"""[...document.querySelectorAll('*')].filter((e) =>
+    e.getBoundingClientRect().right > {PHONE[0]}).map((e) => e.cloneNode().outerHTML)"""
 
 # Keeps the page's timeouts of ten seconds or more, so that a test need not wait for them.
 KEEP_TIMEOUTS = """{

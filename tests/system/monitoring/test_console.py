@@ -14,11 +14,10 @@ import pytest
 from harness import batches, binaries
 from harness.certificates import Authority
 from harness.client import expect
-from harness.console import PHONE, Relay
+from harness.console import MARKUP, PHONE, Relay
 from harness.wait import until
 
 FILES = pathlib.Path(binaries.SOURCE, "procs/gateway/console")
-MARKUP = "<img src=x onerror=alert(1)>&amp; +%2F#?é"
 DATA_VIEWS = ["Values", "Cache", "Counters", "Locks", "Queues", "Batches", "Blobs"]
 PNG = base64.b64decode(  # 3 by 2 pixels
     "iVBORw0KGgoAAAANSUhEUgAAAAMAAAACAQAAAAC1D1u3AAAADElEQVR4nGNgYGAAAAAEAAH2FzhVAAAAAElFTkSuQmCC"

@@ -6,9 +6,8 @@ import pytest
 
 from harness import batches
 from harness.client import expect
-from harness.console import PHONE, Console
+from harness.console import MARKUP, PHONE, Console
 
-MARKUP = "<img src=x onerror=alert(1)>&amp; +%2F#?é"
 PERCENT = "document.querySelector('[role=progressbar]').ariaValueNow"
 
 

@@ -5,11 +5,7 @@ import time
 from datetime import datetime
 
 from harness.client import expect, query
-from harness.console import DESK, PHONE
-
-MARKUP = "<img src=x onerror=alert(1)>&amp; +%2F#?é"
-TOO_WIDE = f"""[...document.querySelectorAll('*')].filter((e) =>
-    e.getBoundingClientRect().right > {PHONE[0]}).map((e) => e.cloneNode().outerHTML)"""
+from harness.console import DESK, MARKUP, PHONE, TOO_WIDE
 
 
 def run_job(api, value, errors=(), **fields):

@@ -31,6 +31,19 @@ def test_below_level_3_it_offers_what_works_and_says_why(make_old, chromium):
     assert chromium.faults == []
 
 
+def test_below_level_12_a_job_gets_no_signal(make_old, chromium):
+    upgrade = make_old(new=1, level=11)
+    token = upgrade.cluster.create_key("console")
+    with closing(upgrade.nodes[0].client(token)) as client:
+        expect(client.queue_new("q"), 200)
+        job = expect(client.push("q", "old"), 200).json["job"]
+    console = Console(chromium, upgrade.nodes[0])
+    console.sign_in(token)
+    console.visit("queues", key="q", job=job)
+    console.wait_text("old", "pre")
+    assert console.buttons() == ["Move", "Remove", "Download"] and chromium.faults == []
+
+
 def test_below_level_11_it_explains_past_runs_and_saves_settings(make_old, chromium):
     upgrade = make_old(new=1, level=10)
     token = upgrade.cluster.create_key("console")

@@ -1,0 +1,192 @@
+// journal.js - the finished steps and the signals of a job, and how to send it a signal.
+
+import { contentOf, viewer } from "./content.js";
+import { ask, show } from "./dialog.js";
+import { badge, button, code, hint, html, muted, paragraph, table, update } from "./dom.js";
+import { field, input, VERBATIM } from "./fields.js";
+import * as format from "./format.js";
+import { jobsTable } from "./job_cells.js";
+import { jsonFault } from "./json.js";
+import { PAGE_ROWS } from "./list.js";
+
+/** @typedef {import("./view.js").Context} Context */
+/** @typedef {import("./jobs.js").Job} Job */
+
+/**
+ * An entry as the server has it. Its value is a text of JSON.
+ * @typedef {{step?: string, signal?: string, unique?: string, value: string}} Stored
+ */
+
+/**
+ * The libraries store their sleeps, waits and timeouts as steps. A wait and its timeout have a
+ * `number`, which counts the waits for that signal. A sleep and a wait have an `end`.
+ * @typedef {{kind: "step" | "signal" | "sleep" | "wait" | "timeout", name: string, value: string,
+ *   unique?: string, number?: number, end?: Date}} Entry
+ */
+
+const SKIP = "#skip";
+const VALUE_CHARACTERS = 120;
+const LAST_END_MS = Date.UTC(9999, 0);
+
+/** @type {Record<Entry["kind"], "good" | "info" | "warn">} */
+const BADGES = { step: "good", signal: "info", sleep: "info", wait: "info", timeout: "warn" };
+
+/** @param {Stored} stored @returns {Entry} */
+function parse({ step = "", signal, unique, value }) {
+  if (signal !== undefined) return { kind: "signal", name: signal, unique, value };
+  const [, kind, digits, name] = /^#(wait|timeout) (\d+) (.*)$/s.exec(step) ?? [];
+  const number = Number(digits);
+  if (kind === "timeout") return { kind, name, number, value };
+  if (/^\d+$/.test(value)) {
+    const end = new Date(Math.min(Number(value), LAST_END_MS));
+    if (kind === "wait") return { kind, name, number, value, end };
+    if (step.startsWith("#sleep ")) return { kind: "sleep", name: step.slice(7), value, end };
+  }
+  return { kind: "step", name: step, value };
+}
+
+/**
+ * Returns the last sleep or wait, unless it has ended. Each wait for a signal takes either one such
+ * signal or a timeout.
+ * @param {Entry[]} entries
+ */
+function openPause(entries) {
+  /** @type {Entry | undefined} */
+  let pause;
+  for (const entry of entries) {
+    if (entry.end) pause = entry;
+    else if (entry.kind === "signal" && entry.name === SKIP) pause = undefined;
+  }
+  if (!pause?.end || pause.end.getTime() <= Date.now()) return undefined;
+  const { name: awaited, number = Infinity } = pause;
+  const answers = entries.filter(({ kind, name }) =>
+    name === awaited && (kind === "signal" || kind === "timeout"));
+  return answers.length < number ? pause : undefined;
+}
+
+/** @param {Date} end */
+const until = (end) => ["until ", html("time", {}, format.second(end))];
+
+/** @param {Context} context @param {Entry} entry */
+function valueCell(context, { kind, name, value, end }) {
+  if (end) return html("span", {}, ...until(end));
+  if (kind === "timeout") return format.NONE;
+  if (value.length <= VALUE_CHARACTERS) return code(value);
+  const open = () => show(context, kind === "step" ? "Result of a step" : "Data of a signal", [
+    paragraph(code(name)), viewer("Value", `${kind}.json`, contentOf({ value }), context.signal),
+  ]);
+  return button(format.visible(format.clip(value, VALUE_CHARACTERS)), open, "key");
+}
+
+/** The journal of the job on a page. It may have 4 MiB, so it is loaded only when it has grown. */
+export class Journal {
+  #context;
+  #key;
+  #id;
+  #bytes = 0;
+  /** @type {Entry[]} */
+  #entries = [];
+  #showsAll = false;
+  #card = html("section", { "class": "card", "data-key": "journal" });
+
+  /** @param {Context} context @param {string} key @param {string} id */
+  constructor(context, key, id) {
+    this.#context = context;
+    this.#key = key;
+    this.#id = id;
+  }
+
+  /** @param {Job} job as it was just listed */
+  async follow({ journal_bytes = 0 }) {
+    if (journal_bytes <= this.#bytes) return;
+    const job = await this.#load(true);
+    if (!job?.journal) return; // It has just left.
+    this.#bytes = job.journal_bytes ?? 0;
+    this.#entries = job.journal.map(parse);
+    this.#drawCard();
+  }
+
+  /** Its card, unless it is empty. */
+  get cards() {
+    return this.#entries.length > 0 ? [this.#card] : [];
+  }
+
+  /**
+   * Returns what the job sleeps or waits for, if it does.
+   * @param {Job} job
+   */
+  pauseOf({ state }) {
+    return state === "delayed" ? openPause(this.#entries) : undefined;
+  }
+
+  /** @param {Job} job */
+  notes(job) {
+    const { kind, name = "", end } = this.pauseOf(job) ?? {};
+    if (!end) return [];
+    return [kind === "wait"
+      ? hint("This job waits for the signal ", code(name), " ", ...until(end), ".")
+      : hint("This job sleeps in ", code(name), " ", ...until(end), ".")];
+  }
+
+  /** @param {Job} job with its value */
+  sendSignal(job) {
+    const pause = this.pauseOf(job);
+    const seenBytes = this.#bytes;
+    const name = input(pause?.kind === "wait" ? pause.name : "", { required: "" });
+    const data = html("textarea", { rows: "3", class: "short", required: "", ...VERBATIM }, "true");
+    data.autofocus = name.value !== ""; // In the other field, a second Enter would send it.
+    ask(this.#context, {
+      title: "Send a signal to this job?",
+      body: [
+        paragraph("This adds a signal to the journal of ", code(this.#id), " of ", code(this.#key),
+          ". It cannot be undone."),
+        jobsTable(this.#context, this.#key, [job]),
+        field("Signal", name, pause && `${SKIP} ends the ${pause.kind} as if its time had passed.`),
+        field("Data", data, 'JSON, such as true, "yes" or {"by": "ada"}.'),
+      ],
+      verb: "Send",
+      run: async ({ write }) => {
+        const fault = jsonFault(data.value);
+        if (fault) throw new Error(`“Data” must be JSON. ${fault}`);
+        // If somebody else has answered this wait, the signal would answer the next one.
+        if (pause && ((await this.#load(false))?.journal_bytes ?? 0) > seenBytes) {
+          throw new Error("The job's journal has changed since you opened this form. Close it, " +
+            "and check whether the job still needs the signal.");
+        }
+        await write("/queue/signal",
+          { key: this.#key, job: this.#id, signal: name.value, value: data.value.trim() });
+        return "Sent.";
+      },
+    });
+  }
+
+  /** @param {boolean} journal @returns {Promise<Job | undefined>} */
+  async #load(journal) {
+    const query = { key: this.#key, job: this.#id, values: false, journal };
+    return (await this.#context.client.get("/queue/items", query)).data[0];
+  }
+
+  #drawCard() {
+    const all = this.#entries;
+    const first = this.#showsAll ? 0 : Math.max(all.length - PAGE_ROWS, 0);
+    const rows = all.map((entry, place) => ({ ...entry, place })).slice(first);
+    /** @type {import("./dom.js").Column<Entry>[]} */
+    const columns = [
+      ["Name", ({ name }) => code(name), "label"],
+      ["Entry", ({ kind }) => badge(kind, BADGES[kind])],
+      ["Value", (entry) => valueCell(this.#context, entry), "wide"],
+    ];
+    if (rows.some(({ unique }) => unique)) {
+      columns.push(["Unique name", ({ unique }) => (unique ? code(unique) : format.NONE), "label"]);
+    }
+    const showAll = () => {
+      this.#showsAll = true;
+      this.#drawCard();
+    };
+    const more = button(`Show all ${format.count(all.length)} entries`, showAll);
+    update(this.#card,
+      html("div", { class: "bar" }, html("h2", {}, "Journal"), muted(format.bytes(this.#bytes)),
+        ...(first > 0 ? [more] : [])),
+      table(rows, columns, ({ place }) => String(place)));
+  }
+}
