@@ -168,6 +168,49 @@ tests:
                 docs/operations/runbook.md.
       - {eval_time: 77m, alertname: InsiOrderKeyStuck, exp_alerts: []}
 
+  # The tenant "full" is more than a sixteenth above its quota, which is raised in minute 20. The
+  # tenant "near" is just below that. test_step_alerts.py has the series of a real node.
+  - interval: 1m
+    input_series:
+      - {series: 'insi_raft_is_leader{job="insi",instance="a"}', values: "1x21"}
+      - series: 'insi_scope_limit_bytes{job="insi",instance="a",scope="full",limit="queue_bytes"}'
+        values: "1600x19 3200x1"
+      - series: 'insi_scope_used_bytes{job="insi",instance="a",scope="full",limit="queue_bytes"}'
+        values: "1701x21"
+      - series: 'insi_scope_limit_bytes{job="insi",instance="a",scope="near",limit="queue_bytes"}'
+        values: "1600x21"
+      - series: 'insi_scope_used_bytes{job="insi",instance="a",scope="near",limit="queue_bytes"}'
+        values: "1700x21"
+      - series: 'insi_queue_items{job="insi",instance="a",scope="near",queue="orders",state="delayed"}'
+        values: "9x21"
+      - series: 'insi_queue_items{job="insi",instance="a",scope="full",queue="orders",state="delayed"}'
+        values: "9x21"
+      - series: 'insi_queue_completed_total{job="insi",instance="a",scope="full",queue="orders"}'
+        values: "7x21"
+      - series: 'insi_queue_items{job="insi",instance="a",scope="full",queue="drains",state="delayed"}'
+        values: "9x21"
+      - series: 'insi_queue_completed_total{job="insi",instance="a",scope="full",queue="drains"}'
+        values: "7+1x21"
+      - series: 'insi_queue_items{job="insi",instance="a",scope="full",queue="paused",state="delayed"}'
+        values: "9x21"
+      - series: 'insi_queue_paused{job="insi",instance="a",scope="full",queue="paused"}'
+        values: "1x21"
+      - series: 'insi_queue_items{job="insi",instance="a",scope="full",queue="plain",state="delayed"}'
+        values: "0x21"
+    alert_rule_test:
+      - {eval_time: 9m, alertname: InsiQueueCrowded, exp_alerts: []}
+      - eval_time: 19m
+        alertname: InsiQueueCrowded
+        exp_alerts:
+          - exp_labels: {severity: warning, job: insi, scope: full, queue: orders}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#waiting-jobs-fill-a-quota
+              summary: The queue orders of INSI is out of quota, and completes no jobs
+              description: >-
+                9 of its jobs wait. Its scope is full. See "Waiting jobs fill a quota" in
+                docs/operations/runbook.md.
+      - {eval_time: 20m, alertname: InsiQueueCrowded, exp_alerts: []}
+
   # One queue deletes jobs until minute 20. Another did so long ago, and a third holds dead letters.
   - interval: 1m
     input_series:

@@ -129,3 +129,53 @@ tests:
               description: >-
                 Its scope is s. See "A limited queue completes nothing" in
                 docs/operations/runbook.md.
+
+  # Ten jobs may start in a minute, and none is completed.
+  - interval: 5m
+    input_series:
+      - {series: 'insi_raft_is_leader{instance="a"}', values: 1x30}
+      # Each job of the backlog takes a turn, and then waits for a day.
+      - series: 'insi_queue_items{instance="a",scope="s",queue="sleeps",state="ready"}'
+        values: 1000-50x20 0x9
+      - series: 'insi_queue_items{instance="a",scope="s",queue="sleeps",state="delayed"}'
+        values: 0+50x20 1000x9
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="sleeps"}'
+        values: 15x30
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="sleeps"}'
+        values: 7x30
+      - series: 'insi_queue_rate_limit{instance="a",scope="s",queue="sleeps"}'
+        values: 10x30
+      - series: 'insi_queue_rate_per_seconds{instance="a",scope="s",queue="sleeps"}'
+        values: 60x30
+      # Jobs are postponed for ten minutes, so the first hundred take every turn.
+      - series: 'insi_queue_items{instance="a",scope="s",queue="returns",state="ready"}'
+        values: 1000 950 900x28
+      - series: 'insi_queue_items{instance="a",scope="s",queue="returns",state="delayed"}'
+        values: 0 50 100x28
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="returns"}'
+        values: 15x30
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="returns"}'
+        values: 7x30
+      - series: 'insi_queue_rate_limit{instance="a",scope="s",queue="returns"}'
+        values: 10x30
+      - series: 'insi_queue_rate_per_seconds{instance="a",scope="s",queue="returns"}'
+        values: 60x30
+      # A few jobs take every turn, while producers push jobs for tomorrow.
+      - series: 'insi_queue_items{instance="a",scope="s",queue="scheduled",state="ready"}'
+        values: 900x30
+      - series: 'insi_queue_items{instance="a",scope="s",queue="scheduled",state="delayed"}'
+        values: 0+50x30
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="scheduled"}'
+        values: 15x30
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="scheduled"}'
+        values: 7x30
+      - series: 'insi_queue_rate_limit{instance="a",scope="s",queue="scheduled"}'
+        values: 10x30
+      - series: 'insi_queue_rate_per_seconds{instance="a",scope="s",queue="scheduled"}'
+        values: 60x30
+    promql_expr_test:
+      - expr: count by (queue) (count_over_time(ALERTS{alertstate="firing"}[150m]))
+        eval_time: 150m
+        exp_samples:
+          - {labels: '{queue="returns"}', value: 1}
+          - {labels: '{queue="scheduled"}', value: 1}

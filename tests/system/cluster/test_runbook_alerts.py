@@ -35,6 +35,7 @@ STEPS = [
     ("The data of nodes differs", [0, 1], "complete"),
     ("Snapshots fail", [0], "event=snapshot_made"),
     ("Getting access to a tenant's queues", [0, 1], "invoices"),
+    ("Waiting jobs fill a quota", [0, 1], "queue_bytes"),
     ("The history is short", [0], "insi_history_seconds"),
     ("The last backup is too old", [0], "complete"),
 ]

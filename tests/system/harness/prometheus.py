@@ -1,16 +1,27 @@
 """A Prometheus of the test's own, which scrapes nodes every second."""
 
 import json
+import os
 import shutil
 import subprocess
 import urllib.parse
 import urllib.request
 
+from . import binaries
 from .wait import until
+
+ALERTS = os.path.join(binaries.SOURCE, "monitoring/alerts.yml")
 
 
 def is_installed():
     return shutil.which("prometheus") is not None and shutil.which("promtool") is not None
+
+
+def promtool(*command):
+    run = subprocess.run(
+        ["promtool", *command], cwd=binaries.SOURCE, capture_output=True, text=True, check=False
+    )
+    assert run.returncode == 0, run.stdout + run.stderr
 
 
 class Prometheus:

@@ -3,18 +3,17 @@
 import json
 import os
 import re
-import subprocess
 
 import pytest
 import yaml
 
-from harness import batches, binaries, prometheus
+from harness import batches, binaries, prometheus, quotas
 from harness.archives import Archive
 from harness.certificates import Authority
 from harness.client import expect
+from harness.prometheus import ALERTS, promtool
 
-FOLDER = os.path.join(binaries.SOURCE, "monitoring")
-ALERTS, DASHBOARD = (os.path.join(FOLDER, name) for name in ("alerts.yml", "dashboard.json"))
+DASHBOARD = os.path.join(binaries.SOURCE, "monitoring/dashboard.json")
 INTERVAL = "10s"  # what Grafana puts in place of $__rate_interval
 CLUSTER_LABELS = "cluster", "namespace", "service"
 
@@ -34,13 +33,6 @@ def queries():
     return [
         query.replace("$__rate_interval", INTERVAL).replace("$instance", ".*") for query in found
     ]
-
-
-def promtool(*command):
-    run = subprocess.run(
-        ["promtool", *command], cwd=binaries.SOURCE, capture_output=True, text=True, check=False
-    )
-    assert run.returncode == 0, run.stdout + run.stderr
 
 
 @pytest.mark.parametrize(
@@ -109,6 +101,7 @@ def test_dashboard_and_alerts_find_their_metrics(make_cluster, tmp_path):
     expect(root.queue_new("jobs", dead="jobs.dead"), 200)
     expect(root.queue_new("texts", expire_after=600, rate_limit=10, rate_per=60), 200)
     batches.begin(root, "import")
+    quotas.limit(cluster.nodes[0], clients[0], queue_bytes=1 << 20)
     root.close()
     targets = [f"127.0.0.1:{port}" for port in ports]
     with prometheus.Prometheus(tmp_path, cluster.ports.take(), targets, ALERTS, "ab") as server:
