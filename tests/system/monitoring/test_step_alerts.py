@@ -116,6 +116,7 @@ def test_a_full_quota_is_reported_whether_workers_wait_or_give_back(cluster, nod
         expect_alerts(root, tmp_path, [*alerts, ("InsiJobHangs", "waits")], ["gives back"])
 
 
+@pytest.mark.extra
 def test_journals_that_fill_the_cache_are_reported(make_cluster, tmp_path):
     cluster = make_cluster(cache={"maxBytes": "1MiB"}).start()
     with closing(cluster.nodes[0].root()) as root:
