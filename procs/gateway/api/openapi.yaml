@@ -149,6 +149,19 @@ components:
       maxLength: 480
     Jobs: &Jobs {type: array, minItems: 1, maxItems: 1000, items: *Job}
     JobState: &JobState {type: string, enum: [ready, leased, delayed, blocked]}
+    EntryName: &EntryName
+      {type: string, minLength: 1, maxLength: 480, description: A name of up to 480 bytes.}
+    EntryValue: &EntryValue
+      {type: string, description: 'One JSON value as text, nested at most 31 deep.',
+       example: '{"number":7}'}
+    JournalEntry: &JournalEntry
+      description: Has either `step` or `signal`. Only a signal may have `unique`.
+      type: object
+      required: [value]
+      properties: {step: *EntryName, signal: *EntryName, unique: *EntryName, value: *EntryValue}
+    Journal: &Journal
+      {type: array, maxItems: 5000, items: *JournalEntry, x-since: 1.2.0,
+       description: 'The finished steps and the signals of a job, in the order of their arrival.'}
     JobHeaders: &JobHeaders
       type: object
       maxProperties: 32
@@ -1431,7 +1444,8 @@ paths:
                            batch: *BatchName,
                            expiry_delay: {type: number, minimum: 0, maximum: 34560000,
                                           description: Seconds before `expire_after` counts.,
-                                          x-since: 0.10.0}}
+                                          x-since: 0.10.0},
+                           journal: *Journal}
       responses:
         <<: *write_results
         '200':
@@ -1504,7 +1518,10 @@ paths:
                                  lease: {<<: *Seconds, x-since: 0.2.0}, priority: *Priority,
                                  order_key: *OrderKey, headers: *JobHeaders, batch: *BatchName,
                                  suspect: &suspect {type: boolean, x-since: 0.8.0,
-                                                    description: It may have killed a consumer.}}
+                                                    description: It may have killed a consumer.},
+                                 journal: *Journal,
+                                 crowded: {type: boolean, x-since: 1.2.0, description:
+                                           'Space is short, so a job should begin no steps.'}}
                 properties: &popped
                   items: {type: array, items: *PoppedItem, description: If the pop has `count`.,
                           x-since: 0.2.0}
@@ -1590,6 +1607,61 @@ paths:
               required: [lease]
               properties: {lease: {<<: *Duration, maximum: 86400}}
       responses: *settled
+  /queue/step:
+    post:
+      <<: *write
+      operationId: recordStep
+      x-since: 1.2.0
+      tags: [queues]
+      summary: Add a finished step to a job's journal, and keep the job for `lease` from now
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: jobs, id: 18-1-1, lease: 60, step: charge, value: '{"receipt":7}'}
+            schema: &Step
+              title: StepRequest
+              allOf: [*Keyed]
+              required: [id, lease, step, value]
+              properties:
+                id: *LeaseId
+                lease: {<<: *Duration, maximum: 86400}
+                step: *EntryName
+                value: *EntryValue
+                renew: {type: boolean, default: false,
+                        description: Count this run as the job's first attempt.}
+      responses:
+        <<: *write_results
+        '404': *NoQueue
+        '409':
+          description: The lease is lost, or the job has this step already.
+          content: {application/json: {schema: {title: StepError, allOf: [*Error], properties: {
+            error_type: {enum: [LEASE_LOST, CONFLICT]}, reason: {enum: [exists]}}}}}
+  /queue/signal:
+    post:
+      <<: *write
+      operationId: signalJob
+      x-since: 1.2.0
+      tags: [queues]
+      summary: Add a signal to a job's journal, and wake the job if it is postponed
+      description: >-
+        A signal changes nothing if the job has one with the same name and `unique`. Its `value`
+        must not contain `null`.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: &Signal
+              title: SignalRequest
+              allOf: [*Keyed]
+              required: [job, signal, value]
+              properties: {job: *Job, signal: *EntryName, value: *EntryValue, unique: *EntryName}
+      responses:
+        <<: *write_results
+        '404':
+          description: The queue does not exist, or neither it nor its `dead` queue has the job.
+          content: {application/json: {schema: {title: NoJobError, allOf: [*Error], properties: {
+            error_type: {enum: [QUEUE_NOT_FOUND, NOT_FOUND]}}}}}
   /queue/move:
     post:
       <<: *write
@@ -1711,6 +1783,11 @@ paths:
             They are in any state unless you send `state`.
           schema: *OrderKey
           x-since: 0.8.0
+        - name: journal
+          in: query
+          description: With `true`, each job has its `journal`, however long that is.
+          schema: {type: boolean, default: false}
+          x-since: 1.2.0
       responses:
         <<: *errors
         '200':
@@ -1735,6 +1812,9 @@ paths:
                         encoding: *Encoding
                         bytes: {<<: *Count,
                                 description: 'The size of the value, without the headers.'}
+                        journal: *Journal
+                        journal_bytes: {<<: *Count, x-since: 1.2.0,
+                                        description: 'The size of its journal, if it has one.'}
                         attempts:
                           <<: *Count
                           description: >-
@@ -1809,8 +1889,8 @@ paths:
                         attempt:
                           <<: *Count
                           description: >-
-                            The `attempt` of its last pop, or 0. A job that leaves without a lease
-                            shows its `attempts`.
+                            The `attempt` of its last pop, or 0. A run that fails after a new step
+                            shows 1. A job that leaves without a lease shows its `attempts`.
                         consumer: {type: string,
                                    description: 'Who had that attempt, if the pop gave a name.'}
                         error:
@@ -2367,6 +2447,10 @@ paths:
   {<<: *call, title: AckCall, allOf: [*Ack], properties: {call: {const: /queue/ack}}},
   {<<: *call, title: NackCall, allOf: [*Nack], properties: {call: {const: /queue/nack}}},
   {<<: *call, title: ExtendCall, allOf: [*Extend], properties: {call: {const: /queue/extend}}},
+  {<<: *call, title: StepCall, allOf: [*Step], x-since: 1.2.0,
+   properties: {call: {const: /queue/step}}},
+  {<<: *call, title: SignalCall, allOf: [*Signal], x-since: 1.2.0,
+   properties: {call: {const: /queue/signal}}},
   {<<: *call, title: MoveCall, allOf: [*Move], x-since: 0.4.0,
    properties: {call: {const: /queue/move}}},
   {<<: *call, title: RemoveCall, allOf: [*Remove], x-since: 0.4.0,
@@ -2425,7 +2509,7 @@ paths:
                             cancelled: *cancelled
                         - {type: 'null'}
         '404':
-          description: A call needs a cache entry, a queue, an item or a batch that does not exist.
+          description: A call needs a cache entry, a queue, a job or a batch that does not exist.
           content: {application/json: {schema: {title: MissingError, allOf: [*Error], properties: {
             error_type: {enum: [NOT_FOUND, QUEUE_NOT_FOUND, QUEUE_EMPTY]},
             reason: {enum: [key, paused, max_leased, blocked, expiring, rate_limit]}}}}}
