@@ -2,12 +2,14 @@
 #include <h2o.h>
 #include <stdlib.h>
 
+#include "base/model/journal.h"
 #include "base/utf8.h"
 #include "procs/gateway/http/form.h"
 #include "procs/gateway/http/framing.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/query.h"
 #include "procs/gateway/json/job_headers.h"
+#include "procs/gateway/json/job_journal.h"
 #include "procs/gateway/json/parse.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/spelling.h"
@@ -163,6 +165,52 @@ static void give_headers(void (*add)(struct slice seed))
 {
     static const char *const texts[] = {"{ }", "{\"a\":\"\",\"[\\\"{\":\"\\u0000\\n\xc3\xa9:\"}",
                                         "{\"a\":{\"b\":\"c\"},\"\":1}"};
+    give_texts(texts, COUNT(texts), add);
+}
+
+/* ---- the entries of a journal ---- */
+
+/* Appends the stored form of an entry. False: the text is not an entry. */
+static bool store_entry(struct buf *out, struct slice text)
+{
+    struct json_parser body;
+    struct job_entry entry;
+    h2o_mem_pool_t pool;
+    char *copy = mem_copy(text.data, text.len);
+    h2o_mem_init_pool(&pool);
+    json_parse_begin(&body, &pool, copy, text.len);
+    const bool is_good = parse(&body, SIZE_MAX) == JSON_OK &&
+                         job_journal_check_item(json_root(&body), &entry) == NULL;
+    if (is_good) {
+        CHECK(job_journal_write(out, &entry) == 0 && journal_count(buf_slice(out)) == 1);
+        CHECK(journal_has(buf_slice(out), buf_slice(out)) ==
+              (!entry.is_signal || entry.unique.len > 0));
+    }
+    h2o_mem_clear_pool(&pool);
+    free(copy);
+    return is_good;
+}
+
+/* A copy pushes the entries that it has read, so they must come out the same again. */
+static void try_entry(struct slice input)
+{
+    struct buf first, second;
+    buf_init(&first, BUFFER_BYTES);
+    buf_init(&second, BUFFER_BYTES);
+    if (store_entry(&first, input)) {
+        CHECK(store_entry(&second, buf_slice(&first)));
+        CHECK(slice_equal(buf_slice(&first), buf_slice(&second)));
+    }
+    buf_fini(&first);
+    buf_fini(&second);
+}
+
+static void give_entries(void (*add)(struct slice seed))
+{
+    static const char *const texts[] = {
+        "{\"value\":\" [1e5,{\\\"a\\\":null}]\\n\",\"step\":\"a\\n,\\\"value\\\":\"}",
+        "{\"signal\":\",\\\"unique\\\":\",\"value\":\"-0.5\",\"step\":null}",
+        "{\"signal\":\"\xc3\xa9\",\"unique\":\"\\u0000\",\"value\":\"\\\"\\\\ud800\\\"\"}"};
     give_texts(texts, COUNT(texts), add);
 }
 
@@ -390,6 +438,7 @@ static void give_spellings(void (*add)(struct slice seed))
 const struct fuzz_target fuzz_targets[] = {{"spelling", try_spelling, give_spellings},
                                            {"body", try_body, give_bodies},
                                            {"headers", try_headers, give_headers},
+                                           {"journal", try_entry, give_entries},
                                            {"members", try_members, give_bodies},
                                            {"chunks", try_chunks, give_chunks},
                                            {"form", try_form, give_forms},

@@ -233,6 +233,7 @@ static void encode_popped(struct buf *out, const struct popped *popped)
     buf_init(out, LIMIT_ENTRY_BYTES);
     CHECK(popped_begin(out, &place) == 0 &&
           buf_append(out, popped->value.data, popped->value.len) == 0 &&
+          buf_append(out, popped->journal.data, popped->journal.len) == 0 &&
           popped_end(out, place, popped) == 0);
 }
 
@@ -272,7 +273,9 @@ static void give_popped(void (*add)(struct slice seed))
     const struct popped popped = {.job = {1, 2, 3, 4},
                                   .order_key = slice_text("a key"),
                                   .headers = slice_text("{\"a\":\"b\"}"),
-                                  .value = slice_text("a value")};
+                                  .value = slice_text("a value"),
+                                  .journal = slice_text("{}\n"),
+                                  .is_crowded = true};
     struct buf bytes;
     encode_popped(&bytes, &popped);
     add(buf_slice(&bytes));

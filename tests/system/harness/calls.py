@@ -36,6 +36,8 @@ OTHERS = {
     "/queue/ack": {"key": "k", "id": "1-1-1"},
     "/queue/nack": {"key": "k", "id": "1-1-1"},
     "/queue/extend": {"key": "k", "id": "1-1-1", "lease": 60},
+    "/queue/step": {"key": "k", "id": "1-1-1", "lease": 60, "step": "a", "value": "1", "renew": True},
+    "/queue/signal": {"key": "k", "job": NO_JOB, "signal": "a", "value": "1", "unique": "u"},
     "/queue/delete": {"key": "k"},
     "/queue/move": {"key": "k", "to": "d", "jobs": [NO_JOB]},
     "/queue/remove": {"key": "k", "jobs": [NO_JOB]},

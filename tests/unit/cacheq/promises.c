@@ -93,10 +93,11 @@ static struct model_batch *batch_of(const struct command *command)
 }
 
 /* A value begins with the number of its job. */
-struct slice promises_new_value(size_t padding)
+struct slice promises_new_value(size_t padding, struct slice journal)
 {
-    static char value[2048];
-    const int len = snprintf(value, sizeof(value), "%04u%*s", model.job_count, (int)padding, "");
+    static char value[4096];
+    const int len = snprintf(value, sizeof(value), "%04u%*s%.*s", model.job_count, (int)padding, "",
+                             (int)journal.len, (const char *)journal.data);
     return slice_of(value, (size_t)len);
 }
 
@@ -204,7 +205,8 @@ static void note_items(struct model_pop pop, struct slice detail)
 static void note_push(const struct command *push, struct slice detail)
 {
     struct model_job *job = &model.jobs[model.job_count++];
-    *job = (struct model_job){.queue = queue_of(push), .bytes = push->value.len};
+    *job =
+        (struct model_job){.queue = queue_of(push), .bytes = push->value.len - push->journal_len};
     (void)pushed_split(detail, &job->id);
     if (push->batch.len == 0)
         return;

@@ -28,8 +28,8 @@ struct promises_tally { /* what the workloads have met */
 extern struct promises_tally promises_met;
 
 void promises_begin(unsigned seed);
-/* The value for the next push, which lasts until the next call. */
-struct slice promises_new_value(size_t padding);
+/* The value for the next push, and its journal after it. They last until the next call. */
+struct slice promises_new_value(size_t padding, struct slice journal);
 size_t promises_job_number(struct slice value); /* how many pushes had succeeded before its own */
 bool promises_knows_lease(struct lease_id id);  /* whether a pop has returned it */
 /* Applies one command, or several as a transaction, and judges the outcome. A transaction has no

@@ -90,6 +90,11 @@ struct command settle_command(enum command_operation operation, const char *key,
 
 int apply_together(const struct command *calls, unsigned count)
 {
+    return apply_together_within(TRANSACTION_TOUCHED_BYTES, calls, count);
+}
+
+int apply_together_within(uint64_t limit_bytes, const struct command *calls, unsigned count)
+{
     struct buf list, call;
     struct pack pack;
     buf_init(&list, LIMIT_BODY_MAX);
@@ -103,7 +108,7 @@ int apply_together(const struct command *calls, unsigned count)
     caching_commit();
     int error = apply(&(struct command){.operation = COMMAND_TRANSACTION,
                                         .scope = calls[0].scope,
-                                        .limit_bytes = TRANSACTION_TOUCHED_BYTES,
+                                        .limit_bytes = limit_bytes,
                                         .calls = buf_slice(&list)});
     buf_fini(&list);
     buf_fini(&call);

@@ -21,6 +21,7 @@ struct command settle_command(enum command_operation operation, const char *key,
                               const struct lease_id *ids, unsigned count);
 /* Applies commands as the calls of one transaction. Returns the error of its result. */
 int apply_together(const struct command *calls, unsigned count);
+int apply_together_within(uint64_t limit_bytes, const struct command *calls, unsigned count);
 
 const char *long_text(size_t len); /* a text of up to 8 MiB, valid until the next call */
 struct job_id push_job(const char *key, const char *item, uint64_t delay_ms);

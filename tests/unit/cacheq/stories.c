@@ -32,7 +32,7 @@ struct model_job {
 
     struct popped lease; /* the last one */
     size_t consumer_len;
-    bool is_running, was_interrupted;
+    bool is_running, was_interrupted, has_progress;
     uint64_t since_ms, until_ms, failed_index;
 
     uint64_t popped_index; /* the last entry that has given it to a pop, and how */
@@ -101,6 +101,13 @@ static bool names_lease(const struct command *call, const struct model_job *job)
            is_same_lease(lease_id_get(call->leases.data), job->lease.id);
 }
 
+static bool is_nack_of(const struct command *call, const struct model_job *job)
+{
+    return (call->operation == COMMAND_QUEUE_NACK_ERROR ||
+            call->operation == COMMAND_QUEUE_NACK_DEAD) &&
+           names_lease(call, job);
+}
+
 static bool names_job(const struct command *call, const struct model_job *job)
 {
     struct slice ids = call->jobs;
@@ -126,11 +133,12 @@ static void note_settings(const struct command *call)
 
 static void note_push(const struct command *push, struct slice detail)
 {
+    const struct slice value = slice_of(push->value.data, push->value.len - push->journal_len);
     struct model_job *job = &model.jobs[model.job_count++], *first = model.jobs;
     *job = (struct model_job){queue_named(push, push->key),
                               .pushed_ms = now_ms,
-                              .bytes = push->value.len,
-                              .payload_hash = hash_payload(push->value, push->headers),
+                              .bytes = value.len,
+                              .payload_hash = hash_payload(value, push->headers),
                               .order_key_len = push->order_key.len,
                               .priority = push->priority,
                               .is_part = push->batch.len > 0};
@@ -148,13 +156,17 @@ static void note_call_on(struct model_job *job, const struct command *call, stru
     const enum command_operation operation = call->operation;
     if (operation == COMMAND_QUEUE_PURGE || operation == COMMAND_QUEUE_DELETE)
         job->queue = NULL;
-    if (operation == COMMAND_QUEUE_NACK_REFUND && names_lease(call, job))
+    const bool is_refund = operation == COMMAND_QUEUE_NACK_REFUND && names_lease(call, job);
+    if (is_refund)
         job->is_running = false;
+    if (job->has_progress && (is_refund || is_nack_of(call, job)))
+        job->lease.attempt = 1;
     if (operation == COMMAND_QUEUE_MOVE && slice_equal(call->to, call->key) && names_job(call, job))
         job->is_running = false;
-    if (operation != COMMAND_QUEUE_EXTEND || !names_lease(call, job) ||
-        detail.len > sizeof(uint64_t))
+    if ((operation != COMMAND_QUEUE_EXTEND && operation != COMMAND_QUEUE_STEP) ||
+        !names_lease(call, job) || detail.len > sizeof(uint64_t))
         return;
+    job->has_progress |= operation == COMMAND_QUEUE_STEP && call->renews;
     job->until_ms = now_ms + call->lease_ms;
     if (job->is_running)
         return;
@@ -203,13 +215,6 @@ static void judge_attempt(const struct model_job *job, const struct run *run)
     EXPECT(run->consumer.len == job->consumer_len ||
            (run->consumer.len == 0 && (job->was_interrupted || !job->is_running) &&
             job->failed_index != last_index));
-}
-
-static bool is_nack_of(const struct command *call, const struct model_job *job)
-{
-    return (call->operation == COMMAND_QUEUE_NACK_ERROR ||
-            call->operation == COMMAND_QUEUE_NACK_DEAD) &&
-           names_lease(call, job);
 }
 
 static void judge_failure(struct model_job *job, const struct command *call, const struct run *run)
@@ -326,7 +331,7 @@ static void note_lease(struct model_job *job)
     job->lease = job->popped;
     job->consumer_len = job->pop.consumer_len;
     job->is_running = true;
-    job->was_interrupted = false;
+    job->was_interrupted = job->has_progress = false;
     job->since_ms = now_ms;
     job->until_ms = now_ms + job->lease.lease_ms;
 }

@@ -15,7 +15,7 @@ static void fields_init(void)
 TestSuite(fields, .init = fields_init, .fini = caching_fini, .timeout = 60);
 
 /* What may change a field. Whatever is not named must keep it. */
-enum event { POP = 1, FAILURE = 2, NEW_PLACE = 4, NEW_QUEUE = 8, MERGE = 16 };
+enum event { POP = 1, FAILURE = 2, NEW_PLACE = 4, NEW_QUEUE = 8, MERGE = 16, SIGNAL = 32 };
 enum {
     CHANGES_error = FAILURE | NEW_QUEUE,
     CHANGES_from = NEW_QUEUE,
@@ -30,6 +30,9 @@ enum {
     CHANGES_origin = NEW_QUEUE,
     CHANGES_headers = 0,
     CHANGES_batch = NEW_QUEUE,
+    CHANGES_journal_len = 0,
+    CHANGES_is_signalled = POP | NEW_PLACE | SIGNAL,
+    CHANGES_has_progress = POP | NEW_PLACE,
 };
 
 static struct queue_item expected;
@@ -110,7 +113,8 @@ static void expect_popped(struct slice detail)
 {
     struct popped popped;
     cr_assert(popped_next(&detail, &popped) && job_id_equal(&popped.job, &job));
-    cr_assert(slice_equal(popped.value, expected.data));
+    cr_assert(slice_equal(popped.value, queue_item_value(&expected)));
+    cr_assert(slice_equal(popped.journal, queue_item_journal(&expected)));
     cr_assert(slice_equal(popped.order_key, expected.order_key));
     cr_assert(slice_equal(popped.headers, expected.headers));
     cr_assert_eq(popped.priority, queue_number_priority(expected.number));
@@ -163,6 +167,23 @@ Test(fields, the_bytes_of_a_tail_never_change_and_a_plain_item_has_none)
     cr_assert_eq(queue_item_read(&key, &(MDB_val){sizeof(record), record}, &item), E_CORRUPT);
 }
 
+Test(fields, the_tags_of_a_journal_never_change_and_it_lies_within_the_data)
+{
+    static const char known[] = "\7\0\0\0\0\0\0\41\11\0\0\0\0\0"
+                                "\11\1\0\2\12\1\0\1\13\1\0\1\0xyz";
+    struct queue_item item = {.index = 7, .pushed_ms = 9, .ready_ms = 9, .data = slice_text("xyz")};
+    uint8_t bytes[QUEUE_ITEM_KEY_BYTES], record[sizeof(known) - 1];
+    item.journal_len = 2;
+    item.is_signalled = item.has_progress = 1;
+    cr_assert_eq(queue_item_len(&item), sizeof(record));
+    queue_item_write(record, &item);
+    cr_assert_arr_eq(record, known, sizeof(record));
+
+    const MDB_val key = queue_item_key(bytes, 1, &item);
+    record[17] = 4;
+    cr_assert_eq(queue_item_read(&key, &(MDB_val){sizeof(record), record}, &item), E_CORRUPT);
+}
+
 Test(fields, attempts_keep_them)
 {
     push_full_item();
@@ -199,6 +220,35 @@ Test(fields, a_merged_push_keeps_them)
     cr_assert_eq(apply(&push), 0);
     expected.number = queue_number_with(0, LIMIT_QUEUE_PRIORITY);
     expect_job("q", QUEUE_READY, MERGE);
+}
+
+/* Applies a step or a signal whose entry is one letter, after which the item has these data. */
+static void add_entry(struct command command, const char *data)
+{
+    command.journal_entry = slice_text(data + expected.data.len);
+    command.lease_ms = LEASE_MS;
+    cr_assert_eq(apply(&command), 0);
+    expected.data = slice_text(data);
+    expected.journal_len++;
+}
+
+Test(fields, steps_and_signals_keep_them)
+{
+    push_full_item();
+    struct command signal = remove_command("q", &job, 1);
+    signal.operation = COMMAND_QUEUE_SIGNAL;
+    add_entry(signal, "data1");
+    expect_job("q", QUEUE_READY, SIGNAL);
+    (void)take("q", LEASE_MS, 1);
+    add_entry(settle_command(COMMAND_QUEUE_STEP, "q", leases, 1), "data12");
+    expect_job("q", QUEUE_LEASED, POP);
+    cr_assert_eq(refund("q", leases[0], 100), 0);
+    add_entry(signal, "data123");
+    expect_job("q", QUEUE_READY, POP);
+    (void)take("q", LEASE_MS, 1);
+    expect_popped(last_items());
+    add_entry(signal, "data1234");
+    expect_job("q", QUEUE_LEASED, POP);
 }
 
 Test(fields, moves_and_dead_letters_keep_them)

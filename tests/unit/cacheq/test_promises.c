@@ -1,18 +1,20 @@
-/* Rate limits, batches and past runs on random workloads, beside all other features of queues.
- * promises.h and stories.h are the judges. */
+/* Rate limits, batches, past runs and journals on random workloads, beside all other features of
+ * queues. promises.h, stories.h and journaling.h are the judges. */
 #include "base/rng.h"
 #include "base/version.h"
+#include "journaling.h"
 #include "procs/cacheq/queues/runs.h"
 #include "stories.h"
 #include "tests/unit/lib/rounds.h"
 
-#define STEPS 1500
+#define STEPS 1800
 #define MOST_CALLS 4
 #define FULL_BYTES 8000
 
 TestSuite(promises, .init = caching_init, .fini = caching_fini, .timeout = 600);
 
 enum trouble { FULL_CACHE = 1, FULL_QUOTA = 2, RESTARTS = 4, DELETED_TENANT = 8 };
+enum { TINY_QUOTA = 64 }; /* it refuses even the writes of consumers */
 /* Both add the same entries to a workload, but only KEEPS_RUNS has keep_runs in them. */
 enum runs_mode { KEEPS_RUNS = 16, KEEPS_NO_RUNS = 32 };
 
@@ -78,7 +80,10 @@ static struct command make_settings(void)
 static struct command make_push(const char *batch)
 {
     struct command command = some_call(COMMAND_QUEUE_PUSH_OPTIONS);
-    command.value = promises_new_value(rng_below(&rng, chance(10) ? 1500 : 100));
+    const struct slice journal =
+        chance(8) ? journaling_entry(rng_below(&rng, JOURNALING_ENTRIES)) : slice_text("");
+    command.value = promises_new_value(rng_below(&rng, chance(10) ? 1500 : 100), journal);
+    command.journal_len = journal.len;
     command.batch = slice_text(batch);
     command.unique = slice_of("uu", batch[0] == '\0' ? rng_below(&rng, 3) : 0);
     command.order_key = slice_of("kk", chance(2) ? rng_below(&rng, 3) : 0);
@@ -137,6 +142,41 @@ static struct command make_call_on_job(enum command_operation operation, bool ne
     if (operation == COMMAND_QUEUE_MOVE && chance(5))
         command.jobs.len = 0;
     return command;
+}
+
+static struct command make_step(void)
+{
+    struct command command = make_call_on_job(COMMAND_QUEUE_STEP, true);
+    command.journal_entry = journaling_entry(rng_below(&rng, JOURNALING_STEPS));
+    command.renews = !chance(4);
+    return command;
+}
+
+/* Sometimes it names another queue, of which the job may be a dead letter. */
+static struct command make_signal(void)
+{
+    struct command command = make_call_on_job(COMMAND_QUEUE_SIGNAL, chance(4));
+    command.journal_entry =
+        journaling_entry(rng_between(&rng, JOURNALING_STEPS, JOURNALING_ENTRIES - 1));
+    if (chance(4))
+        command.key = slice_text(some_queue());
+    return command;
+}
+
+/* What a handler with steps sends, or somebody else to its job. Returns the number of calls. */
+static unsigned make_journal_calls(struct command calls[MOST_CALLS])
+{
+    const uint64_t kind = rng_below(&rng, 10);
+    if (kind < 2) {
+        calls[0] = make_call_on_job(COMMAND_QUEUE_NACK_REFUND, true);
+        calls[0].delay_ms = rng_between(&rng, 1, 3000);
+        return 1;
+    }
+    calls[0] = kind < 6 ? make_step() : make_signal();
+    if (!chance(5))
+        return 1;
+    calls[1] = kind < 6 ? make_push(some_batch()) : batch_call(COMMAND_BATCH_SEAL, some_batch());
+    return 2;
 }
 
 static struct command make_rare_call(void)
@@ -310,12 +350,14 @@ static uint64_t run(unsigned seed, unsigned troubles)
     rng_init(&rng, seed);
     promises_begin(seed);
     limit_bytes = troubles & FULL_CACHE ? FULL_BYTES : LIMIT_NONE;
-    set_quota(troubles & FULL_QUOTA ? FULL_BYTES : QUOTA_NONE);
+    set_quota(troubles & TINY_QUOTA   ? FULL_BYTES / 3
+              : troubles & FULL_QUOTA ? FULL_BYTES
+                                      : QUOTA_NONE);
     for (unsigned step = 0; step < STEPS; step++) {
         struct command calls[MOST_CALLS];
         now_ms += rng_below(&rng, chance(100) ? 2000 : 30);
         tenant = chance(4) ? &other_scope : &scope;
-        const unsigned count = make_entry(calls);
+        const unsigned count = chance(5) ? make_journal_calls(calls) : make_entry(calls);
         promises_apply(calls, count);
         if (has_runs)
             tend_runs(troubles, was_there);
@@ -384,6 +426,37 @@ Test(promises, past_runs_explain_what_has_happened_to_each_job)
                   stories_met.late_acks > 5 && stories_met.swept > 100,
               "%u %u %u %u", stories_met.nacks, stories_met.ended_leases, stories_met.late_acks,
               stories_met.swept);
+}
+
+Test(promises, a_journal_has_each_accepted_entry_and_no_job_sleeps_through_a_signal)
+{
+    const struct journaling_tally *met = &journaling_met;
+    promises_observer = journaling_judge;
+    for (unsigned seed = 1; seed <= rounds(20, 600); seed++) {
+        journaling_begin(seed);
+        (void)run(seed,
+                  seed % 3 | (seed % 4 == 0 ? RESTARTS : 0) | (seed % 5 == 0 ? TINY_QUOTA : 0));
+    }
+    const unsigned tally[] = {met->steps,
+                              met->late_steps,
+                              met->repeated_steps,
+                              met->lost_steps,
+                              met->full,
+                              met->signals[QUEUE_READY],
+                              met->signals[QUEUE_LEASED],
+                              met->signals[QUEUE_DELAYED],
+                              met->signals[QUEUE_BLOCKED],
+                              met->repeated_signals,
+                              met->dead_signals,
+                              met->missing_jobs,
+                              met->woken,
+                              met->cut_short,
+                              met->renewed,
+                              met->crashed,
+                              met->popped};
+    for (size_t i = 0; i < sizeof(tally) / sizeof(tally[0]); i++)
+        cr_expect_gt(tally[i], rounds(0, 20), "the workloads have met case %zu %u times", i,
+                     tally[i]);
 }
 
 static uint64_t responses_of(unsigned seed, unsigned troubles)

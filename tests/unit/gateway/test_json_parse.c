@@ -500,3 +500,33 @@ Test(json_parse, a_member_is_kept_raw_only_at_its_depth)
         cr_assert(slice_equal(json_find(object, "b")->text, TEXT("\n")));
     }
 }
+
+/* The text must stay as it is. */
+static bool check(const char *text, struct slice *bare)
+{
+    const struct slice own = slice_of(copy(slice_text(text)), strlen(text));
+    const bool is_value = json_check(own, bare);
+    cr_assert(slice_equal(own, slice_text(text)), "%s", text);
+    return is_value;
+}
+
+Test(json_parse, a_checked_text_is_one_value_of_any_kind)
+{
+    static const char *const right[] = {
+        "0",    "-1.5e999",  "null",        "true",
+        "\"\"", "[ 1, {} ]", "\"\\ud800\"", "{\"a\":1,\"a\":[\"\\n\"]}"};
+    static const char *const wrong[] = {"",    " ",   "-",    "1.",        "01",  "nul",   "nulll",
+                                        "NaN", "1,",  "1 2",  "1,\"a\":2", "1}",  "[1",    "[1]]",
+                                        "]",   "\"a", "\"\\", "{\"a\"}",   "'a'", "\"\n\""};
+    struct slice bare;
+    char deep[2 * LIMIT_JSON_DEPTH + 1] = "";
+    for (size_t i = 0; i < sizeof(right) / sizeof(right[0]); i++)
+        cr_assert(check(right[i], &bare) && slice_equal(bare, slice_text(right[i])), "%zu", i);
+    for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++)
+        cr_assert_not(check(wrong[i], &bare), "%s", wrong[i]);
+    cr_assert(check(" \t\r\nnull \n", &bare) && slice_equal(bare, TEXT("null")));
+    for (size_t depth = LIMIT_JSON_DEPTH - 1; depth <= LIMIT_JSON_DEPTH; depth++) {
+        memset((char *)memset(deep, '[', depth) + depth, ']', depth);
+        cr_assert_eq(check(deep, &bare), depth < LIMIT_JSON_DEPTH);
+    }
+}

@@ -112,6 +112,9 @@ static const struct {
     {COMMAND_QUEUE_REMOVE, 3, "947e" SCOPE "c4016bc4051110120715"},
     {COMMAND_QUEUE_COMPLETE, 9, "94cca7" SCOPE "c4016bc4051110120715"},
     {COMMAND_RUNS_SWEEP, 11, "92cca8" SCOPE},
+    {COMMAND_QUEUE_STEP, 12,
+     "98ccbb" SCOPE "c4016bc414616e20696420776974682032302062797465732e06c4037b7d0ac304"},
+    {COMMAND_QUEUE_SIGNAL, 12, "96ccbc" SCOPE "c4016bc4051110120715c4037b7d0a04"},
     {COMMAND_BATCH_NEW, 10, "97ccb4" SCOPE "c40162c4047468656e1e049401c402702f02c3"},
     {COMMAND_BATCH_SEAL, 10, "94ccb5" SCOPE "c40162c402702f"},
     {COMMAND_BATCH_CANCEL, 10, "94ccb6" SCOPE "c40162c402702f"},
@@ -207,6 +210,8 @@ static struct command sample(enum command_operation operation)
         .batch = slice_text(is_push ? "" : "b"),
         .then = slice_text("then"),
         .seal_ms = 30,
+        .journal_entry = slice_text("{}\n"),
+        .renews = true,
         .is_forced = true,
         .overwrite = true,
         .uncounted = true,
@@ -335,6 +340,19 @@ Test(command_bytes, a_batch_and_a_prefix_follow_the_expiry_delay_of_a_push)
     struct buf bytes;
     encode(&bytes, &command);
     expect_hex(buf_slice(&bytes), "96cca4" SCOPE "c4016bc400009408c4016209c40170", "a part");
+    buf_fini(&bytes);
+}
+
+Test(command_bytes, the_length_of_a_journal_follows_the_prefix_and_lies_within_the_value)
+{
+    struct command command = {COMMAND_QUEUE_PUSH_OPTIONS, .key = slice_text("k"),
+                              .value = slice_text("v"), .journal_len = 1};
+    struct buf bytes;
+    encode(&bytes, &command);
+    expect_hex(buf_slice(&bytes), "96cca4" SCOPE "c4016bc4017600920a01", "a journal");
+    cr_assert_eq(command_decode(&command, buf_slice(&bytes)), 0);
+    bytes.data[bytes.len - 1]++;
+    cr_assert_eq(command_decode(&command, buf_slice(&bytes)), E_BAD_COMMAND);
     buf_fini(&bytes);
 }
 
