@@ -9,6 +9,7 @@ Each part has one node, which makes no snapshots meanwhile."""
 
 import argparse
 import contextlib
+import itertools
 import json
 import statistics
 import sys
@@ -26,6 +27,7 @@ from harness import journals, metrics
 from harness.client import expect
 
 STEPS = 200
+SLOT = "benchmarkofsteps"
 RESULT = json.dumps("x" * 1998)
 
 
@@ -50,16 +52,17 @@ def measure_speed(table: Table, options: argparse.Namespace) -> None:
 
 
 def measure_steps(table: Table, options: argparse.Namespace) -> None:
-    """Each step is a transaction with an idempotency key, as the libraries send it."""
+    """Each step is a transaction with an idempotency key and a slot, as the libraries send it."""
 
     def run(lease: dict[str, str], indexes: list[int]) -> None:
         call = {"call": "/queue/step", "key": QUEUE, "id": lease["id"], "lease": DAY, "renew": True}
         for number in range(STEPS):
             body = {"do": [call | {"step": f"step {number}", "value": RESULT}]}
-            answer = queue.client.post("/transaction", body, key=f"{lease['id']}-{number}")
+            write = next(writes)
+            answer = queue.client.post("/transaction", body, f"write-{write}", f"{SLOT}:{write}")
             indexes.append(expect(answer, 200).index)
 
-    times, entries = [], []
+    times, entries, writes = [], [], itertools.count(1)
     with serving() as cluster:
         queue = Queue(cluster, lease=DAY)
         queue.fill(options.turns)
@@ -80,14 +83,14 @@ def measure_waiting(table: Table, options: argparse.Namespace) -> None:
     ]
     with serving() as cluster, contextlib.closing(cluster.nodes[0].root()) as root:
         queue, jobs = Queue(cluster, lease=DAY), []
-        before = metrics.read(root).get("insi_cache_used_bytes")
+        before = metrics.read(root).get("cache_used_bytes")
         queue.fill(options.size, value="order 1234567", journal=journal)
         while len(jobs) < options.size:
             leases = expect(queue.client.pop(QUEUE, count=BATCH), 200).json["items"]
             body = {"key": QUEUE, "ids": [one["id"] for one in leases], "counts": False}
             expect(queue.client.post("/queue/nack", body | {"delay": DAY}), 200)
             jobs += [one["job"] for one in leases]
-        used = metrics.read(root).get("insi_cache_used_bytes") - before
+        used = metrics.read(root).get("cache_used_bytes") - before
         what = f"memory of a waiting job, among {options.size:,}"
         table.add(what, used / options.size, "bytes", target="<= 254 bytes")
         signals = [partial(journals.signal, queue.client, job, key=QUEUE) for job in jobs[:SAMPLES]]

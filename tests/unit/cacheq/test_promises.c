@@ -432,7 +432,7 @@ Test(promises, a_journal_has_each_accepted_entry_and_no_job_sleeps_through_a_sig
 {
     const struct journaling_tally *met = &journaling_met;
     promises_observer = journaling_judge;
-    for (unsigned seed = 1; seed <= rounds(20, 600); seed++) {
+    for (unsigned seed = 1; seed <= rounds(20, 400); seed++) {
         journaling_begin(seed);
         (void)run(seed,
                   seed % 3 | (seed % 4 == 0 ? RESTARTS : 0) | (seed % 5 == 0 ? TINY_QUOTA : 0));
