@@ -203,7 +203,7 @@ describe("arguments", () => {
         }
       }
     }
-    const internal = ["adopt", "changesQueue", "include", "prepare", "seal", "send"];
+    const internal = ["adopt", "changesQueue", "include", "prepare", "record", "seal", "send"];
     expect(unguarded).toEqual(new Set(["close", ...internal]));
   });
 

@@ -1,8 +1,10 @@
 // What only this language has of steps. Vitest fails a run in which a rejection is not handled.
+import { setImmediate } from "node:timers/promises";
+
 import { InsiError, Suspended, type Handler, type Job, type Tx } from "insi";
 import { expect, expectTypeOf, test, vi } from "vitest";
 
-import { client, latch } from "./helpers.js";
+import { client } from "./helpers.js";
 
 let queues = 0;
 
@@ -45,21 +47,12 @@ test("a step that nobody awaits is recorded, but its job is not acknowledged", a
   expect(await db.counter("unawaited").get()).toBe(1n);
 });
 
-test.each([0, 1, 2, 3, 4, 5, 6])(
-  "a step that nobody awaits, and that fails after %i turns, fails only its attempt",
-  async (turns) => {
-    const [ended, end] = latch();
-    const { item } = await workOnce((job) => {
-      void job.step("mail", async () => {
-        await ended;
-        for (let turn = 0; turn < turns; turn++) await Promise.resolve();
-        throw new Error("no mail");
-      });
-      end();
-    });
-    expect(item).toMatchObject({ state: "delayed", attempts: 1 });
-  },
-);
+test("a step that nobody awaits, and that fails after its handler, does not end the process", async () => {
+  const { item, steps } = await workOnce((job) => {
+    void job.step("mail", () => setImmediate().then(() => Promise.reject(new Error("no mail"))));
+  });
+  expect([item?.error, steps]).toEqual([NOT_AWAITED, undefined]);
+});
 
 test("a sleep that nobody awaits does not end the process, or let its job be acknowledged", async () => {
   const { errors, item } = await workOnce((job) => void job.sleep("nap", 600));
