@@ -13,16 +13,12 @@ export interface FinishedStep {
   tx: Tx;
 }
 
-const keyOf = (job: Job, name: string) => `${job.id ?? job.attemptId} ${name}`;
-
-/** A retrial repeats the attempt's number. After a new step, the numbers may begin again. */
-const isNextAttempt = (job: Job, earlier: Job) =>
-  [earlier.poppedAttempt, earlier.poppedAttempt + 1, earlier.attempt + 1].includes(
-    job.poppedAttempt,
-  );
+const keyOf = (job: Job, name: string | number) => `${job.id ?? job.attemptId} ${name}`;
 
 export class KeptSteps {
   readonly #steps = new Map<string, { job: Job; step: FinishedStep }>();
+  /** Attempts that this worker has got, but lost before they began. */
+  readonly #missed = new Set<string>();
 
   /** Keeps a step during its commit, and for a while longer if that finds the lease lost. */
   async keep(job: Job, name: string, step: FinishedStep, commit: Promise<void>): Promise<void> {
@@ -45,7 +41,21 @@ export class KeptSteps {
     const kept = this.#steps.get(key);
     if (!kept) return undefined;
     this.#steps.delete(key);
-    const isValid = isNextAttempt(job, kept.job) && job.hasJournalOf(kept.job);
+    const isValid = this.#isNext(job.poppedAttempt, kept.job) && job.hasJournalOf(kept.job);
     return isValid && !kept.job.hasExpired ? kept.step : undefined;
+  }
+
+  /** A block of more than two leases also ends the attempt that the waiting pop has got. */
+  noteMissed(job: Job): void {
+    const key = keyOf(job, job.poppedAttempt);
+    this.#missed.add(key);
+    unref(setTimeout(() => this.#missed.delete(key), HOLD * 1000));
+  }
+
+  #isNext(attempt: number, earlier: Job): boolean {
+    // A retrial repeats the attempt's number. After a new step, the numbers may begin again.
+    const next = [earlier.poppedAttempt, earlier.poppedAttempt + 1, earlier.attempt + 1];
+    if (next.includes(attempt)) return true;
+    return this.#missed.has(keyOf(earlier, attempt - 1)) && this.#isNext(attempt - 1, earlier);
   }
 }

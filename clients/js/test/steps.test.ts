@@ -14,7 +14,7 @@ async function pushed() {
   const id = (await queue.push("x")) ?? "";
   const stepsOf = async () => {
     const path = `/queue/items?key=${encodeURIComponent(queue.name)}&job=${id}&journal=true`;
-    const { data } = (await db.call(path)) as { data: { journal?: { step: string }[] }[] };
+    const { data } = await db.call<{ data: { journal?: { step: string }[] }[] }>(path);
     return data[0]?.journal?.map(({ step }) => step);
   };
   return { db, queue, id, stepsOf };
