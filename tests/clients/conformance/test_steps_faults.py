@@ -134,6 +134,7 @@ def test_late_work_is_dropped_once_another_worker_has_had_the_job(db, api, proxy
     assert reading.counter(api, "effects") == 0
 
 
+@pytest.mark.extra
 def test_no_step_follows_the_removal_of_its_job(db, api):
     jobs, job = begin(db)
     run = Player(jobs).next()
@@ -211,6 +212,7 @@ def test_a_finished_step_waits_for_space(db, api, three, driver):
 
 
 @pytest.mark.parametrize("end", ["stop", pytest.param("timeout", marks=pytest.mark.long)])
+@pytest.mark.extra
 def test_a_stop_or_the_timeout_ends_the_wait_for_space(db, api, proxy, end):
     jobs, job = begin(db)
     proxy.always(has("/queue/step"), FULL)
@@ -225,6 +227,7 @@ def test_a_stop_or_the_timeout_ends_the_wait_for_space(db, api, proxy, end):
     assert not steps_of(wait_dead(api, job))
 
 
+@pytest.mark.extra
 def test_the_pushes_of_a_step_pass_where_a_producer_is_refused(db, api, three):
     quotas.limit(three.nodes[0], api, queue_bytes=40_000)
     fill(api, "jobs", 2000)
