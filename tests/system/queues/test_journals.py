@@ -389,6 +389,7 @@ def expect_journals(client, key, waiting):
     assert take(client, key)["journal"] == [STEP, SIGNAL]
 
 
+@pytest.mark.long
 def test_journals_survive_a_crash_a_backup_and_an_archive(make_cluster, tmp_path):
     cluster = make_cluster(1, history={"maxAge": "1h", "maxBytes": "1GiB"}).start()
     [node], token, archive = cluster.nodes, cluster.create_key("jobs"), Archive(cluster, tmp_path)
