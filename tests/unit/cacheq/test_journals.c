@@ -285,6 +285,16 @@ Test(journals, a_signal_keeps_the_hold_and_the_idempotency_key_of_a_lease)
     cr_assert_eq(count(cacheq.holds), 1);
 }
 
+Test(journals, a_signal_after_the_end_of_a_lease_ends_its_late_postponement)
+{
+    const struct job_id job = push_job("q", "a", 0);
+    (void)take_as("a");
+    elapse(LEASE_MS);
+    cr_assert_eq(send_signal(job), 0);
+    cr_assert_eq(refund("q", leases[0], 100000), 0);
+    cr_assert_str_eq(lengths("q"), "1 0 0");
+}
+
 Test(journals, a_signal_does_not_end_the_backoff_after_a_pardon)
 {
     const struct job_id job = push_job("q", "a", 0);
