@@ -95,9 +95,9 @@ void json_keep_verbatim(struct json_parser *parser, const char *name, unsigned d
 /* Parses about `bytes` more of the text. */
 enum json_verdict json_parse(struct json_parser *parser, size_t bytes);
 
-/* Whether a text is one JSON value of any kind, as json_keep_verbatim would accept it as a member of
- * a body. *bare is the value without the blanks around it. The text must be writable, but stays as
- * it is. */
+/* Whether a text is one JSON value of any kind, as json_keep_verbatim would accept it as a member
+ * of a body. *bare is the value without the blanks around it. The text must be writable, but stays
+ * as it is. */
 bool json_check(struct slice text, struct slice *bare);
 
 /* Describes why a body was refused, without quoting the client's text. */

@@ -176,7 +176,8 @@ def test_a_signal_follows_a_dead_letter_and_a_journal_survives_moves(api, send):
     expect(api.nack("q", take(api)["id"], dead=True), 200)
     expect(send(api, "/queue/signal", body), 200)
     expect(api.queue_move("dead"), 200)
-    assert (lease := take(api))["journal"] == [STEP, SIGNAL]
+    lease = take(api)
+    assert lease["journal"] == [STEP, SIGNAL]
     expect(api.ack("q", lease["id"]), 200)
     expect(send(api, "/queue/signal", body), 404, "NOT_FOUND")
     expect(send(api, "/queue/signal", body | {"key": "none"}), 404, "QUEUE_NOT_FOUND")
@@ -327,7 +328,8 @@ def test_steps_may_exceed_a_quota_and_pops_show_when_little_of_that_is_left(shar
     for name, is_crowded in ("a", False), ("b", True):
         expect(step(api, lease, name, text_of(4000)), 200)
         postpone(api, lease, 0)
-        assert (lease := take(api)).get("crowded", False) == is_crowded
+        lease = take(api)
+        assert lease.get("crowded", False) == is_crowded
     expect_full(step(api, lease, "c", text_of(4000)), "queue_bytes")
     expect_full(signal(api, sleeper, value=text_of(4000)), "queue_bytes")
     assert shown(api, sleeper)["state"] == "delayed"

@@ -54,6 +54,8 @@ def fields(path, name):
     names["items"] = [{"key": key, "value": "1"} for key in names["keys"]]
     values = {"value": "1", "new_value": "1", "delta": 1, "data": 1, "id": "1-1-1", "lease": 600}
     values["jobs"] = [NO_JOB]
+    if path in ("/queue/step", "/queue/signal"):
+        values |= {"step": "a", "signal": "a", "job": NO_JOB}
     if path.endswith("/cas"):
         values["old_value"] = "1"
     return names | values | ({"fence": 1} if path.startswith("/lock/") else {})

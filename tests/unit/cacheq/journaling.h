@@ -1,6 +1,6 @@
 /* journaling.h - judges the journals of the workloads of promises.h: what pops and lists show of
  * them, whom a signal wakes, and when a step renews the attempts. It knows what clients have sent
- * and received, and shares no code with the rules that it judges. A wrong outcome fails the test. */
+ * and received, and shares no code with the rules that it judges. A mistake fails the test. */
 #ifndef INSI_TESTS_UNIT_CACHEQ_JOURNALING_H
 #define INSI_TESTS_UNIT_CACHEQ_JOURNALING_H
 
@@ -19,7 +19,7 @@ struct journaling_tally { /* what the workloads have met */
 extern struct journaling_tally journaling_met;
 
 void journaling_begin(unsigned seed);
-/* A promises_observer. A step or a signal is the first call of its entry, and its only such call. */
+/* A promises_observer. An entry has at most one step or signal, as its first call. */
 void journaling_judge(const struct command *calls, unsigned count, int error);
 
 #endif
