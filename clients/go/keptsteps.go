@@ -2,6 +2,8 @@ package insi
 
 import (
 	"errors"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 )
@@ -22,14 +24,14 @@ type keptSteps struct {
 	steps sync.Map // from keptKey to *finishedStep
 }
 
-type keptKey struct{ job, name string }
+type keptKey struct{ attemptID, name string }
 
 // keep keeps a step during its commit, and for a while longer if that finds the lease lost.
 func (k *keptSteps) keep(name string, step *finishedStep, commit func() error) error {
 	if !step.job.isOfWorker {
 		return commit()
 	}
-	key := keptKey{step.job.ID, name}
+	key := keptKey{step.job.attemptID, name}
 	forget := func() { k.steps.CompareAndDelete(key, step) }
 	k.steps.Store(key, step)
 	err := commit()
@@ -41,25 +43,27 @@ func (k *keptSteps) keep(name string, step *finishedStep, commit func() error) e
 	return err
 }
 
-// take returns the step that the job's previous attempt has finished, or nil. It is nil too if
-// another worker may have had the job since.
+// take returns the step that was finished after the job's last pop before this one, or nil. After any
+// other pop, a worker may have done a part of the step's work.
 func (k *keptSteps) take(job *Job, name string) *finishedStep {
-	found, ok := k.steps.LoadAndDelete(keptKey{job.ID, name})
+	found, ok := k.steps.LoadAndDelete(keptKey{precedingID(job.attemptID), name})
 	if !ok {
 		return nil
 	}
 	step := found.(*finishedStep)
-	if step.job.isOverdue.Load() || !job.steps.follows(&step.job.steps) {
+	if step.job.isOverdue.Load() {
 		return nil
 	}
 	return &finishedStep{step.value, step.calls, job}
 }
 
-// follows reports whether this run is the very next attempt, and finds the journal as it was left.
-func (s *steps) follows(earlier *steps) bool {
-	earlier.mu.Lock()
-	defer earlier.mu.Unlock()
-	// A retrial repeats the attempt's number. After a new step, the numbers may begin again.
-	isNext := s.attempt == earlier.attempt || s.attempt == earlier.attempt+1 || s.attempt == 2 && earlier.hasRenewed
-	return isNext && s.journal.popped == len(earlier.journal.steps)
+// precedingID returns the id that the job's last pop before this one has got. An id ends with a count
+// of them. The numbers of attempts would not do, because retrials, postponements and steps repeat them.
+func precedingID(attemptID string) string {
+	at := strings.LastIndexByte(attemptID, '-') + 1
+	count, err := strconv.ParseInt(attemptID[at:], 10, 64)
+	if err != nil {
+		return ""
+	}
+	return attemptID[:at] + strconv.FormatInt(count-1, 10)
 }

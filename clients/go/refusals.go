@@ -81,9 +81,9 @@ func (c *Client) isFatal(err error) bool {
 	return isAny(err, ErrClosed, ErrBadRequest, ErrForbidden, ErrNoSuchCall, ErrNotANumber)
 }
 
-// isOutage reports whether a call has failed as any other would have, so that it may succeed later.
 func isFull(err error) bool { return isAny(err, ErrStorageFull, ErrQuotaExceeded) }
 
+// isOutage reports whether a call has failed as any other would have, so that it may succeed later.
 func isOutage(err error) bool { return isAny(err, ErrUnavailable, ErrOutcomeUnknown) }
 
 // isPassingRefusal reports whether the endpoints have refused a call, and may not do so for ever.

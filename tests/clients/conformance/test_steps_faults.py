@@ -106,11 +106,13 @@ def test_a_step_that_blocks_its_worker_for_longer_than_the_lease_runs_once(db, a
 
 
 @pytest.mark.expiry
-@pytest.mark.parametrize("late", ["step", "ack"])
-def test_late_work_is_dropped_once_another_worker_has_had_the_job(db, api, proxy, late):
-    """That worker's step resets the number, so the next attempt looks like the very next one."""
-    jobs, job = begin(db, max_attempts=9, lease=600)
-    player = Player(jobs)
+@pytest.mark.parametrize(
+    ("late", "other"),
+    [("step", "postpones"), pytest.param("step", "steps", marks=pytest.mark.long), ("ack", "steps")],
+)
+def test_late_work_is_dropped_once_another_worker_has_had_the_job(db, api, proxy, late, other):
+    """Either way, the next attempt has the number of the very next one."""
+    player = Player(begin(db, max_attempts=9, lease=600)[0])
     run = player.next()
     run.step("first")
     if late == "step":
@@ -123,11 +125,12 @@ def test_late_work_is_dropped_once_another_worker_has_had_the_job(db, api, proxy
         lease = take_away(api, proxy)
         run.end(calls=EFFECT)
         proxy.wait_for(lambda request: request.has("/queue/ack") and request.status)
-    other = {"lease": 600, "step": "other", "value": "1", "renew": True}
-    expect(api.post("/queue/step", lease | other), 200)
-    expect(api.post("/queue/nack", lease), 200)
+    if other == "steps":
+        entry = {"lease": 600, "step": "other", "value": "1", "renew": True}
+        expect(api.post("/queue/step", lease | entry), 200)
+    expect(api.post("/queue/nack", lease | {"counts": other == "steps"}), 200)
     run = player.next()
-    assert run.attempt == 2 and steps_of(find(api, job)) == ["first", "other"]
+    assert run.attempt == 2
     run.step("late")
     run.end()
     wait_completed(api)
