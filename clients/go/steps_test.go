@@ -124,6 +124,38 @@ func TestIgnoredSuspensionRunsNoStepAndCommitsNothing(t *testing.T) {
 	wantSteps(t, db, 0)
 }
 
+func TestStepThatIgnoresTheRefusalOfAnInnerOneIsNotRecorded(t *testing.T) {
+	t.Parallel()
+	db, job := popNew(t)
+	_, err := insi.Step(t.Context(), job, "all", func(tx *insi.Tx) (any, error) {
+		for _, name := range []string{"ada", "bob"} {
+			insi.Step(t.Context(), job, name, func(*insi.Tx) (any, error) { return nil, errors.New("no mail") })
+		}
+		return countStep(tx)
+	})
+	wantErr(t, err, insi.ErrBadRequest)
+	wantSteps(t, db, 0)
+}
+
+func TestStopLetsAStepFinishItsInnerOnes(t *testing.T) {
+	t.Parallel()
+	db := connect(t)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	must(db.Queue("q").Push(ctx, nil))
+	wantErr(t, db.Queue("q").Work(ctx, 1, func(ctx context.Context, job *insi.Job) error {
+		insi.Step(ctx, job, "outer", func(tx *insi.Tx) (any, error) {
+			stop()
+			<-job.Stopping()
+			insi.Step(ctx, job, "inner", countStep)
+			return countStep(tx)
+		})
+		_, err := insi.Step(ctx, job, "next", countStep)
+		return err
+	}))
+	wantSteps(t, db, 2)
+}
+
 type panicsInJSON struct{}
 
 func (panicsInJSON) MarshalJSON() ([]byte, error) { panic("oops") }

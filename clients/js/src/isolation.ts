@@ -1,16 +1,34 @@
-// Keeps what one job puts into an AsyncLocalStorage from reaching later jobs.
+// The async context: keeps what one job puts into it from reaching later jobs, and carries our own.
 
 type Run = <Result>(task: () => Result) => Result;
 type Resource = new (type: string) => { runInAsyncScope: Run };
 
+interface Storage<Value> {
+  run<Result>(value: Value, task: () => Result): Result;
+  getStore(): Value | undefined;
+}
+
+interface Hooks {
+  AsyncResource?: Resource;
+  AsyncLocalStorage?: new <Value>() => Storage<Value>;
+}
+
 /** Unlike an import, this does not disturb browsers and their bundlers. */
 const { process } = globalThis as {
-  process?: { getBuiltinModule?(name: string): { AsyncResource?: Resource } | undefined };
+  process?: { getBuiltinModule?(name: string): Hooks | undefined };
 };
+
+const hooks = () => process?.getBuiltinModule?.("node:async_hooks");
+
+/** An AsyncLocalStorage. Where the runtime has none, it holds nothing. */
+export function storage<Value>(): Storage<Value> {
+  const Local = hooks()?.AsyncLocalStorage;
+  return Local ? new Local<Value>() : { run: (_, task) => task(), getStore: () => undefined };
+}
 
 /** Returns a function that runs each task in its own copy of the present async context. */
 export function isolator(): (task: () => unknown) => unknown {
-  const Context = process?.getBuiltinModule?.("node:async_hooks")?.AsyncResource;
+  const Context = hooks()?.AsyncResource;
   // A promise has a context of its own too, but only once the program has used its storage.
   if (!Context) return (task) => Promise.resolve().then(task);
   const origin = new Context("insi");

@@ -91,6 +91,32 @@ test("the ack of a popped job is refused while one of its steps runs", async () 
   expect((await queue.item(id))?.state).toBe("leased");
 });
 
+test("a step that swallows the refusal of an inner one is not recorded", async () => {
+  const { item, steps } = await workOnce((job) =>
+    job.step("all", async () => {
+      for (const name of ["ada", "bob"]) {
+        await job.step(name, () => Promise.reject(new Error("no mail"))).catch(() => undefined);
+      }
+    }),
+  );
+  expect([item?.error, steps]).toEqual([expect.stringContaining("'ada' has failed"), undefined]);
+});
+
+test("a stop lets a step finish its inner ones", async () => {
+  const { queue, stepsOf } = await pushed();
+  const stop = new AbortController();
+  async function handler(job: Job): Promise<void> {
+    await job.step("outer", async () => {
+      stop.abort();
+      await setImmediate();
+      await job.step("inner", () => 1).catch(() => undefined);
+    });
+    await job.step("next", () => 1);
+  }
+  await queue.work(handler, { signal: stop.signal });
+  expect(await stepsOf()).toEqual(["inner", "outer"]);
+});
+
 const cycle: unknown[] = [];
 cycle.push(cycle);
 
