@@ -133,8 +133,8 @@ export class Journal {
     const pause = this.pauseOf(job);
     const seenBytes = this.#bytes;
     const name = input(pause?.kind === "wait" ? pause.name : "", { required: "" });
-    const data = html("textarea", { rows: "3", class: "short", required: "", ...VERBATIM }, "true");
-    data.autofocus = name.value !== ""; // In the other field, a second Enter would send it.
+    const data = html("textarea", { rows: "3", class: "short", required: "", ...VERBATIM });
+    data.autofocus = name.value !== "";
     ask(this.#context, {
       title: "Send a signal to this job?",
       body: [

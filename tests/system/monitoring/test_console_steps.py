@@ -88,6 +88,7 @@ def test_a_signal_is_checked_and_sent_once(console, api, orders):
     console.click("Send signal")
     assert console.texts("dialog td") == ["100 to ada"]
     assert console.run("document.activeElement.labels[0].textContent") == "Data"
+    assert console.run("document.activeElement.value") == "", "only the handler knows what approves"
     for wrong, cause in ("no", "“Data” must be JSON."), ("null", "'value'"):
         console.fill("Data", wrong)
         console.click("Send")
@@ -106,6 +107,7 @@ def test_an_answer_to_one_wait_does_not_go_to_the_next(console, api, orders):
     job = begin(api, "orders", "two payments", pause("#wait 1 approved"))
     console.visit("queues", key="orders", job=job)
     console.click("Send signal")
+    console.fill("Data", "true")
     expect(send(api, "orders", job, signal("approved", "by a colleague")), 200)
     suspend(api, "orders", step("pay the first"), pause("#wait 2 approved"))
     console.click("Send")
@@ -115,6 +117,7 @@ def test_an_answer_to_one_wait_does_not_go_to_the_next(console, api, orders):
     console.click("Cancel")
     console.wait_row(Name="pay the first")
     console.click("Send signal")
+    console.fill("Data", "true")
     console.confirm("Send", "Sent.")
     assert item(api, "orders", job)["journal"][4:] == [signal("approved")]
 
@@ -125,6 +128,7 @@ def test_a_dead_letter_takes_a_signal_and_a_second_run_has_no_journal(console, a
     console.visit("queues", key="dead", job=job)
     console.click("Send signal")
     console.fill("Signal", "packed")
+    console.fill("Data", "true")
     console.confirm("Send", "Sent.")
     console.confirm("Retry", "Retried 1 job.")
     popped = expect(api.pop("orders"), 200).json
