@@ -21,7 +21,7 @@ from harness.rescue import rescue_node
 from harness.restoring import back_up
 from harness.terminal import on_a_terminal
 from harness.wait import until
-from harness.waiting_jobs import begin, pause, record, send, signal, step
+from harness.waiting_jobs import DAY, begin, pause, record, send, signal, step
 from insic_tool import INSIC
 
 TENANTS = 31
@@ -370,6 +370,8 @@ def test_journals_return_and_a_job_with_steps_comes_ready(pair):
         assert run.status == 0 and run.error.count("signals to the old ids") == 1, run
     assert journals_of(now, "q") == {"newer": None, "plain": None, "waits": steps}
     assert journals_of(now, "q", "delayed") == {"later": early}
+    [waits] = [job for job in now.all_items("q") if job["value"] == "waits"]
+    assert DAY - 600 < waits["expiry_delay"] <= DAY, "it must not expire before it would have woken"
 
 
 @pytest.mark.extra
