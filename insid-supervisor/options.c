@@ -17,6 +17,11 @@ enum {
     OPTION_INIT,
     OPTION_NEW,
     OPTION_NEW_SECRETS,
+    OPTION_NEW_CLUSTER,
+    OPTION_RENEW_CERTS,
+    OPTION_HOSTS,
+    OPTION_ADMIN_HOSTS,
+    OPTION_NAMES,
     OPTION_CHECK,
     OPTION_PARSE_TIME,
     OPTION_VERSION,
@@ -50,6 +55,11 @@ static const struct option options_long[] = {
     {"config", required_argument, NULL, OPTION_CONFIG},
     {"new-cfg", required_argument, NULL, OPTION_NEW},
     {"new-secrets", required_argument, NULL, OPTION_NEW_SECRETS},
+    {"new-cluster", required_argument, NULL, OPTION_NEW_CLUSTER},
+    {"renew-certs", required_argument, NULL, OPTION_RENEW_CERTS},
+    {"hosts", required_argument, NULL, OPTION_HOSTS},
+    {"admin-hosts", required_argument, NULL, OPTION_ADMIN_HOSTS},
+    {"names", required_argument, NULL, OPTION_NAMES},
     {"init", no_argument, NULL, OPTION_INIT},
     {"check-config", no_argument, NULL, OPTION_CHECK},
     {"parse-time", required_argument, NULL, OPTION_PARSE_TIME},
@@ -75,11 +85,24 @@ static const char options_help[] =
     "  insid ctl stop [--as NODE]              stop a node and wait until it has exited\n"
     "\n"
     "Set up:\n"
+    "  insid --new-cluster FOLDER --hosts HOST,... [--admin-hosts HOST,...] [--names NAME,...]\n"
+    "                                          write the configuration, keys and certificates\n"
+    "                                          for each machine of a new cluster into FOLDER.\n"
+    "                                          A HOST is a DNS name or an IP address\n"
+    "      --admin-hosts HOST,...              for each host, the internal address that serves\n"
+    "                                          its metrics without a token (else 127.0.0.1)\n"
+    "      --names NAME,...                    further names in every certificate, such as\n"
+    "                                          that of a load balancer\n"
+    "  insid --renew-certs FOLDER [--hosts HOST,... [--admin-hosts HOST,...]]\n"
+    "                                          renew each server.crt in FOLDER for a year, and\n"
+    "                                          add a node for each HOST that is new\n"
     "  insid --new-cfg FILE                    write a commented configuration with new\n"
     "                                          secrets (mode 0600; - for stdout)\n"
     "  insid --new-secrets FOLDER              write the files instance-secret and\n"
     "                                          root-prefix into FOLDER, unless they exist\n"
-    "  insid --check-config [--config FILE]    check a configuration and list its errors\n"
+    "  insid --check-config [--as NODE] [--config FILE]\n"
+    "                                          check a configuration and list its errors;\n"
+    "                                          with --as, also apply its checkHost here\n"
     "  insid --as NODE --found [--config FILE] run one node, which founds a new cluster\n"
     "                                          without waiting for all nodes of FILE,\n"
     "                                          unless a node that answers has data\n"
@@ -179,6 +202,37 @@ static int options_finish_rescue(const struct insid_options *options)
     return 0;
 }
 
+/* getopt would keep only the last list, and so lose hosts. */
+static int options_take_list(const char **list, const char *text)
+{
+    if (*list)
+        return options_refuse("give --hosts, --admin-hosts and --names once each, with commas "
+                              "between their items");
+    *list = text;
+    return 0;
+}
+
+static int options_finish_folder(const struct insid_options *options)
+{
+    const bool is_new = options->mode == INSID_NEW_CLUSTER;
+    if (options->names && !is_new)
+        return options_refuse("--names requires --new-cluster");
+    if (!is_new && options->mode != INSID_RENEW_CERTS)
+        return options->hosts || options->admin_hosts
+                   ? options_refuse("--hosts and --admin-hosts require --new-cluster or "
+                                    "--renew-certs")
+                   : 0;
+    if (!options->hosts && is_new)
+        return options_refuse("--new-cluster requires --hosts HOST,HOST,HOST");
+    if (!options->hosts && options->admin_hosts)
+        return options_refuse("--admin-hosts requires --hosts");
+    if (options->config_given)
+        return options_refuse("--new-cluster and --renew-certs cannot be combined with --config");
+    if (!options->folder[0] || options->folder[0] == '-')
+        return options_refuse("the FOLDER must directly follow --new-cluster or --renew-certs");
+    return 0;
+}
+
 static int options_finish(const struct insid_options *options)
 {
     int ways = options->founds + options->founds_anew + (options->restores != NULL);
@@ -207,7 +261,8 @@ static int options_finish(const struct insid_options *options)
         return options_refuse("--new-secrets cannot be combined with --config");
     if (options->inits && strcmp(options->config, "-") == 0)
         return options_refuse("--init cannot read the configuration from stdin");
-    return options_finish_rescue(options);
+    int error = options_finish_folder(options);
+    return error != 0 ? error : options_finish_rescue(options);
 }
 
 #define OPTIONS_CTL_USAGE                                                                          \
@@ -271,18 +326,17 @@ static int options_parse_ctl(struct insid_options *options, int argc, char **arg
 int options_parse(struct insid_options *options, int argc, char **argv)
 {
     bool chosen = false, alone = true;
-    int option;
+    int option, error = 0;
     *options = (struct insid_options){.mode = INSID_AS, .config = "cluster.yaml"};
     if (argc > 1 && strcmp(argv[1], "ctl") == 0)
         return options_parse_ctl(options, argc, argv);
     optind = 1;
-    while ((option = getopt_long(argc, argv, "h", options_long, NULL)) != -1) {
+    while (error == 0 && (option = getopt_long(argc, argv, "h", options_long, NULL)) != -1) {
         switch (option) {
         case OPTION_HOST:
             alone &= options_set_mode(options, &chosen, INSID_HOST);
             break;
         case OPTION_AS:
-            alone &= options_set_mode(options, &chosen, INSID_AS);
             options->node = optarg;
             break;
         case OPTION_INIT:
@@ -336,6 +390,23 @@ int options_parse(struct insid_options *options, int argc, char **argv)
             alone &= options_set_mode(options, &chosen, INSID_NEW_SECRETS);
             options->new_secrets = optarg;
             break;
+        case OPTION_NEW_CLUSTER:
+            alone &= options_set_mode(options, &chosen, INSID_NEW_CLUSTER);
+            options->folder = optarg;
+            break;
+        case OPTION_RENEW_CERTS:
+            alone &= options_set_mode(options, &chosen, INSID_RENEW_CERTS);
+            options->folder = optarg;
+            break;
+        case OPTION_HOSTS:
+            error = options_take_list(&options->hosts, optarg);
+            break;
+        case OPTION_ADMIN_HOSTS:
+            error = options_take_list(&options->admin_hosts, optarg);
+            break;
+        case OPTION_NAMES:
+            error = options_take_list(&options->names, optarg);
+            break;
         case OPTION_CHECK:
             alone &= options_set_mode(options, &chosen, INSID_CHECK_CONFIG);
             break;
@@ -352,12 +423,16 @@ int options_parse(struct insid_options *options, int argc, char **argv)
             return E_USAGE;
         }
     }
+    if (error != 0)
+        return error;
     if (optind < argc) {
         fprintf(stderr, "insid: unexpected argument '%s'. %s\n", argv[optind], OPTIONS_TRY);
         return E_USAGE;
     }
+    if (options->node && options->mode != INSID_CHECK_CONFIG)
+        alone &= options_set_mode(options, &chosen, INSID_AS);
     if (!alone)
-        return options_refuse("choose one of --host, --as or --init, --new-cfg, --new-secrets and "
-                              "--check-config");
+        return options_refuse("choose one of --host, --as or --init, --new-cfg, --new-secrets, "
+                              "--new-cluster, --renew-certs and --check-config");
     return options_finish(options);
 }

@@ -14,6 +14,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/buf.h"
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/slice.h"
@@ -68,6 +69,7 @@ struct config {
     char *run_dir; /* "" if not set: <dataDir>/<node-id>/run */
     char *shm_dir;
     bool confine;
+    bool check_host;
     bool server_must_use_tls;
     bool client_skip_verify;
     struct config_tls {
@@ -199,6 +201,23 @@ enum config_template {
 
 /* Returns the text of a commented configuration with new random secrets; the caller frees it. */
 char *config_template(enum config_template kind);
+
+#define CONFIG_RAFT_PORT 2222
+#define CONFIG_HTTP_PORT 8443
+#define CONFIG_ADMIN_PORT 8450
+
+/* A node with a machine of its own. Its texts are valid ids, DNS names or IP addresses. */
+struct config_machine {
+    const char *id, *host;
+    bool is_named;          /* host is a DNS name */
+    const char *admin_host; /* of adminBinding */
+};
+
+/* Like config_template, for a cluster in production: with TLS, a history, and the paths of the
+ * package. The first machine founds the cluster. */
+char *config_template_for_machines(const struct config_machine *machines, unsigned count);
+/* Appends the section that such a file has for one node, with indent spaces before its id. */
+void config_template_add_machine(struct buf *out, const struct config_machine *machine, int indent);
 
 #define CONFIG_ADDRESS_BYTES 272 /* fits every address of a configuration, with the NUL */
 /* Writes "host:port", or "[host]:port" for IPv6. Returns E_TOO_LARGE if it does not fit. */

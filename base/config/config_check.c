@@ -56,6 +56,15 @@ static void config_report_same(struct config_reader *reader, const struct config
                   other->key);
 }
 
+/* Whether each machine can have this binding for itself. Only adminBinding is of use on the
+ * loopback if the nodes are apart. */
+static bool config_is_per_machine(const struct config *config, const struct binding *binding)
+{
+    return config_is_any_host(binding->address->host) ||
+           (binding->address == &config->nodes[binding->node].admin &&
+            strcmp(binding->address->host, "127.0.0.1") == 0);
+}
+
 static void config_check_bindings(struct config_reader *reader, const struct config *config)
 {
     struct binding bindings[3 * LIMIT_NODES];
@@ -69,7 +78,7 @@ static void config_check_bindings(struct config_reader *reader, const struct con
     for (unsigned i = 1; i < count; i++)
         for (unsigned j = 0; j < i; j++)
             if (config_same_address(bindings[i].address, bindings[j].address) &&
-                !(config_is_any_host(bindings[i].address->host) &&
+                !(config_is_per_machine(config, &bindings[i]) &&
                   config_is_apart(config, bindings[i].node, bindings[j].node))) {
                 config_report_same(reader, config, &bindings[i], &bindings[j]);
                 break;
