@@ -48,18 +48,6 @@ def wait_members(cluster, node, names):
     until(lambda: members(cluster, node) == wanted, f"{sorted(wanted)} are the members", 30, 0.2)
 
 
-def test_a_new_machine_is_prepared_for_its_node(make_cluster):
-    cluster = make_cluster(3)
-    path = cluster.scratch.file("defaults")
-    others = "apt() { [ install = $1 ]; }; chown() { [ insi = $2 ]; }"  # they change a machine
-    manual = Manual(
-        cluster, "A new machine", paths={"/etc/default/insi": path}, shell=others, document=CLUSTER
-    )
-    assert "valid configuration" in manual.run(0)
-    with open(path, encoding="utf-8") as file:
-        assert file.read() == "NODE=node2\n"
-
-
 def test_a_lost_node_is_replaced_under_its_name(three):
     """On another machine with other addresses, which only its own file has."""
     lost = three.wait_leader()
@@ -233,6 +221,9 @@ def test_one_node_becomes_three_and_one_again_and_no_request_fails(make_cluster)
     work.check([first])
 
 
+LOAD, SIGN, NEW_CA, RELOAD, SIGN_WITH_NEW_CA = range(2, 7)  # the steps of "New certificates"
+
+
 class Certificates:
     """The folder in which an operator makes them, and a cluster that uses copies."""
 
@@ -245,7 +236,9 @@ class Certificates:
             files[setting] = shutil.copy(path, used)
         self.cluster = make_cluster(3, tls=files, serverMustUseTLS=True, limits=PATIENT).start()
         self.cluster.wait_voters()
-        self.manual = Manual(self.cluster, "New certificates", folder=made)
+        self.manual = Manual(
+            self.cluster, "New certificates", paths={"/etc/insi/": f"{used}/"}, folder=made
+        )
 
     def install(self, name, target, step):
         """The copy of a file on each machine, and then this step there."""
@@ -276,17 +269,17 @@ def certificates(make_cluster, tmp_path):
 def test_certificates_and_their_authority_are_renewed_and_no_request_fails(certificates):
     manual, cluster = certificates.manual, certificates.cluster
     with Workload(cluster) as work:
-        manual.run(0, on=cluster.nodes[0])
-        for printed in certificates.install("server.crt", "server.crt", 1):
+        manual.run(SIGN, on=cluster.nodes[0])
+        for printed in certificates.install("server.crt", "server.crt", LOAD):
             assert "notAfter=" in printed
             work.wait_progress()
-        manual.run(2)
-        for _ in certificates.install("both.crt", "ca.crt", 3):
+        manual.run(NEW_CA)
+        for _ in certificates.install("both.crt", "ca.crt", RELOAD):
             work.wait_progress()
-        manual.run(4)
-        for _ in certificates.install("server.crt", "server.crt", 3):
+        manual.run(SIGN_WITH_NEW_CA)
+        for _ in certificates.install("server.crt", "server.crt", RELOAD):
             work.wait_progress()
-        for _ in certificates.install("new-ca.crt", "ca.crt", 3):
+        for _ in certificates.install("new-ca.crt", "ca.crt", RELOAD):
             work.wait_progress()
         wait_members(cluster, cluster.nodes[0], cluster.nodes)
     work.check_no_errors()
@@ -305,12 +298,12 @@ def test_nodes_refuse_a_leaked_tls_key_after_its_rotation(certificates):
     leaked.load_cert_chain(used / "server.crt", used / "server.key")
 
     security.run(0, on=cluster.nodes[0])
-    certificates.manual.run(2, on=cluster.nodes[0])
-    list(certificates.install("both.crt", "ca.crt", 3))
-    certificates.manual.run(4)
+    certificates.manual.run(NEW_CA, on=cluster.nodes[0])
+    list(certificates.install("both.crt", "ca.crt", RELOAD))
+    certificates.manual.run(SIGN_WITH_NEW_CA)
     shutil.copy(made / "server.key", used)
-    list(certificates.install("server.crt", "server.crt", 3))
-    list(certificates.install("new-ca.crt", "ca.crt", 3))
+    list(certificates.install("server.crt", "server.crt", RELOAD))
+    list(certificates.install("new-ca.crt", "ca.crt", RELOAD))
     for node in cluster.nodes:
         assert is_ready(node, security.run(1, on=node))
 

@@ -14,7 +14,7 @@ def mount(*arguments):
 mount("-t", "tmpfs", "tmpfs", "/mnt")
 for name in ("upper", "work", "root"):
     os.mkdir("/mnt/" + name)
-folders = "lowerdir=/,upperdir=/mnt/upper,workdir=/mnt/work"
+folders = f"lowerdir={DISK},upperdir=/mnt/upper,workdir=/mnt/work"
 mount("-t", "overlay", "-o", folders, "overlay", "/mnt/root")
 mount("--rbind", "/dev", "/mnt/root/dev")
 mount("-t", "proc", "proc", "/mnt/root/proc")
@@ -31,10 +31,13 @@ os.chmod("/usr/sbin/runlevel", 0o755)
 
 
 class Machine:
-    """Use it as a context manager: leaving ends it."""
+    """Use it as a context manager: leaving ends it. disk: a folder with other files for it."""
+
+    def __init__(self, disk="/"):
+        self.disk = str(disk)
 
     def __enter__(self):
-        self.namespace = Namespace(PREPARE)
+        self.namespace = Namespace(f"DISK = {self.disk!r}" + PREPARE)
         self.namespace.__enter__()
         self.root = f"/proc/{self.namespace.init}/root"  # as seen from outside
         return self

@@ -11,6 +11,7 @@ import pytest
 
 from harness import binaries
 from harness.machine import Machine, make
+from harness.manual import blocks
 from harness.namespace import Unavailable
 from harness.rescue import undo_keys_script
 from insic_tool import Tool, listed_commands
@@ -120,6 +121,80 @@ def test_a_mistake_is_undone_beside_the_node_of_a_package(machine, tmp_path):
     machine.run("insic --root backup /root/backup && insic --root delete cart:1")
     machine.run("cd /root && insic --root undo keys cart: --source backup --yes")
     assert machine.run("insic --root get cart:1 && service insi stop >/dev/null") == "old\n"
+
+
+@pytest.fixture(scope="module")
+def built(tmp_path_factory):
+    """The package, the same as a newer one, and the tarball."""
+    folder = tmp_path_factory.mktemp("built")
+    make("deb", f"DEB={folder}")
+    make("tarball", f"TARBALL={folder}")
+    raise_version(*folder.glob("insi_*.deb"), folder / "new.deb")
+    return [*folder.glob("*.deb"), *folder.glob("*.tar.gz")]
+
+
+@pytest.fixture
+def prepared(machine, built):
+    """The machine db1, with the files of its cluster in /prod, and the programs in /."""
+    for file in built:
+        shutil.copy(file, machine.root)
+    machine.write("/etc/hosts", "127.0.0.1 localhost\n127.0.1.1 db1\n10.0.0.1 db0\n10.0.0.3 db2\n")
+    machine.run("tar -xzf insi-*.tar.gz -C /opt && ln -s /opt/insi-* /opt/insi")
+    machine.run("/opt/insi/bin/insid --new-cluster prod --hosts db0,db1,db2")
+    return machine
+
+
+def starts_at_boot(machine):
+    links = "find /etc/rc2.d /etc/systemd/system -name 'S*insi' -o -name insi.service"
+    return len(machine.run(links).split())
+
+
+@pytest.mark.timeout(600)
+def test_a_new_machine_is_prepared_for_its_node_without_a_folder(prepared):
+    prepared.run(f"mkdir /etc/insi && /opt/insi/bin/insid --new-cfg {CONFIG}")
+    (steps,) = blocks("A new machine", "operations/cluster.md")
+    printed = prepared.run(" && ".join(steps).replace("sudo ", "").replace("apt install", "dpkg -i"))
+    assert "valid configuration" in printed and "node2 was not started" in printed
+    assert prepared.try_run("pgrep insi").stdout == ""
+    assert "node2" in prepared.run("service insi start && insid ctl status")
+
+
+@pytest.mark.timeout(600)
+def test_the_package_runs_the_node_of_its_folder_unless_the_defaults_name_another(prepared):
+    assert "node1 was not started" in prepared.run("mv prod/db1 /etc/insi && dpkg -i insi_*.deb")
+    assert prepared.run("find /etc/insi ! -user insi") == "" and starts_at_boot(prepared) == 2
+    prepared.run("echo 'touch /ran' >>/etc/insi/node.env && service insi start")
+    assert prepared.run("ls /var/lib/insi; [ ! -e /ran ]") == "node1\n"
+
+    # An upgrade restarts that node, and leaves the administrator's files alone.
+    pid = prepared.run("pgrep -x insid")
+    prepared.run("touch /etc/insi/private && dpkg -i new.deb")
+    assert prepared.run("pgrep -x insid") != pid
+    assert prepared.run("find /etc/insi ! -user insi") == "/etc/insi/private\n"
+
+    prepared.run("service insi stop && echo NODE=node2 >/etc/default/insi")
+    assert "node2 belongs on db2" in prepared.try_run("service insi start").stderr
+    prepared.run(f"dpkg -P insi && dpkg -i new.deb && {SERVES}")  # no node.env is left
+
+
+@pytest.mark.timeout(600)
+def test_the_archiver_s_folder_never_starts_a_node(prepared):
+    printed = prepared.run("mv prod/archiver /etc/insi && dpkg -i insi_*.deb")
+    assert "no node runs here" in printed and "insid:" not in printed
+    assert prepared.run("find /etc/insi ! -user insi") == "" and starts_at_boot(prepared) == 0
+    assert "insi:" not in prepared.run("dpkg -i new.deb")
+    assert prepared.try_run("pgrep insi").stdout == "" and starts_at_boot(prepared) == 0
+
+
+@pytest.mark.timeout(600)
+def test_the_tarball_takes_a_folder_and_refuses_that_of_another_host(prepared):
+    setup = "/opt/insi/libexec/insi/setup"
+    refused = prepared.try_run(f"cp -r prod/db0 /etc/insi && {setup}")
+    assert refused.returncode == 3
+    assert "node0 belongs on db0, but this machine is db1" in refused.stderr
+    assert "node1 was not started" in prepared.run(f"rm -r /etc/insi; mv prod/db1 /etc/insi; {setup}")
+    prepared.run("/opt/insi/share/insi/insi.init start")
+    assert prepared.run(f"{setup} && ls /var/lib/insi") == "node1\n"
 
 
 def test_a_service_is_made_from_the_sources_and_uninstalled(machine):

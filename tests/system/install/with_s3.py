@@ -28,6 +28,7 @@ from harness.ports import Ports
 from harness.wait import until
 
 PAGE = "operations/archive.md"
+SETUP = "operations/production.md"
 REMOTE = "offsite:insi-archive"
 SCRIPT = Path(binaries.SOURCE, "packaging/offsite.sh")
 pytestmark = pytest.mark.timeout(900)
@@ -162,8 +163,8 @@ def command_of_service(paths):
     unit = Path(binaries.SOURCE, "packaging/insi-archive.service").read_text()
     settings = dict(re.findall(r"(?m)^(\w+)=(.*)", unit))
     variables = dict(one.split("=") for one in settings["Environment"].split())
-    page = Path(binaries.SOURCE, "docs", PAGE).read_text()
-    variables.update(re.findall(r"`(ARCHIVE_FLAGS)=(.*?)`", page))
+    page = Path(binaries.SOURCE, "docs", SETUP).read_text()
+    variables.update(re.findall(r"echo (ARCHIVE_FLAGS)=(\S*)", page))
     command = re.sub(r"\$\{?(\w+)\}?", lambda found: variables[found[1]], settings["ExecStart"])
     for shown, real in paths.items():
         command = command.replace(shown, real)
@@ -171,7 +172,7 @@ def command_of_service(paths):
 
 
 def command_of_cron(home):
-    page = Path(binaries.SOURCE, "docs", PAGE).read_text()
+    page = Path(binaries.SOURCE, "docs", SETUP).read_text()
     path, command = re.search(r"(?m)^ *(PATH=.*)\n *(?:\* ){5}insi (.*)", page).groups()
     assert not set(command) & set("%\\"), "cron would not pass these to the shell"
     config = Path(os.environ["RCLONE_CONFIG"])
@@ -612,8 +613,9 @@ def test_only_the_bucket_and_the_configuration_survive(bucket, make_cluster):
                     indexes[order] = expect(shop.set("order", order), 200).json["index"]
                 wait_archived(archive.folder, indexes[order])
                 bucket.run(command_of_cron(home))
-            assert "--before" in page("Start the archiver").run(1, on=first)
-            checked = page("Copy it off-site").run(0, 1, on=first)
+            setup = Manual(cluster, "Start the archive", document=SETUP)
+            assert "--before" in setup.run(2, on=first)
+            checked = page("Copy it off-site").run(0, on=first)
             assert int(re.findall(r"--before \d+ to (\d+)", checked)[-1]) > indexes["2"]
             pushed = (archive.folder / ".copied").stat().st_mtime
             until(lambda: reported() == pushed, "the metric follows the push")
