@@ -105,17 +105,17 @@ static void new_cluster_print_steps(const struct new_cluster *cluster, const cha
     for (unsigned i = 0; i < count; i++)
         printf("  %s: %s\n", cluster->ids[i], cluster->machines[i].host);
     printf("\n"
-           "Copy each folder and the package to its machine. There, in this order, run:\n"
+           "Copy each folder and the package to its machine. There, with its own folder, run:\n"
            "\n"
-           "  sudo mv -T %s /etc/insi    # that machine's folder\n"
-           "  sudo apt install ./insi_*.deb\n"
+           "  sudo mv -T %s /etc/insi &&\n"
+           "  sudo apt install ./insi_*.deb &&\n"
            "  sudo systemctl start insi\n"
            "\n"
            "Then wait for the cluster: sudo insic ready --wait 1h\n"
            "Clients need " CLUSTER_FOLDER_CA ". For the archive and the alerts, continue with\n"
            "\"From three machines to production\" (docs/operations/production.md).\n"
            "\n"
-           "Keep %s private and safe: it has all secrets and the only key of the CA.\n"
+           "Keep the folder %s private and safe: it has all secrets and the CA's key.\n"
            "Within a year, renew its certificates with insid --renew-certs.\n",
            cluster->machines[0].host, folder);
 }

@@ -19,12 +19,14 @@ PAGE = "operations/production.md"
 NODES = ["db0", "db1", "db2"]
 ADDRESSES = {name: f"10.0.0.{n}" for n, name in enumerate([*NODES, "db3", "ops", "desk"], 1)}
 SYSTEMCTL = r"""#!/bin/sh
+mkdir -p /run/prometheus # its init script forgets that at a restart
 [ "$*" = 'enable --now insi-archive' ] || exec "/etc/init.d/$2" "$1"
 unit=/usr/lib/systemd/system/insi-archive.service
 eval "$(sed -n 's/^Environment=//p' $unit)"
 . /etc/default/insi
 install -d -m 0700 -o insi -g insi /var/lib/insi-archive
-eval "setsid runuser -u insi -- $(sed -n 's/^ExecStart=//p' $unit)" >/var/log/archive 2>&1 &
+exec </dev/null >/var/log/insi-archive.log 2>&1
+eval "setsid -f runuser -u insi -- $(sed -n 's/^ExecStart=//p' $unit)"
 """
 # Writes at each node in turn, and never tries again.
 WRITER = """until [ -e end ]; do for host in db0 db1 db2; do
@@ -55,7 +57,7 @@ def disk(dist, tmp_path_factory):
         rm insi.deb; useradd -m -p '*' admin; cd ~admin; mkdir .ssh
         echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin
         ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519; cp .ssh/*.pub .ssh/authorized_keys
-        echo "*.internal $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >.ssh/known_hosts
+        echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >.ssh/known_hosts
         chown -R admin: ."""
     subprocess.run(["chroot", tree, "sh", "-ec", prepare], check=True)
     (tree / "usr/local/bin/systemctl").write_text(SYSTEMCTL)
@@ -101,8 +103,8 @@ class Site:
 
     def paste(self, name, lines, host="db0"):
         """host stands for the page's db0."""
-        script = re.sub(r"(?m)^ +", "", "\n".join(lines)).replace("db0.", f"{host}.")
-        self.commands += len(re.split("\n|&&", re.sub(r"(?s)<<END.*END", "", script)))
+        script = "\n".join(lines).replace("db0.", f"{host}.")
+        self.commands += len(re.split("\n|&&", re.sub(r"'[^']*'|\|\n", "", script)))
         return self.run(name, script)
 
     def paste_until(self, name, lines, expected):
@@ -117,12 +119,12 @@ class Site:
 
     def install(self, name, host):
         """Gives a machine the folder of a host, and the package. Returns what those steps print."""
-        (copy,), (*install, _), _ = blocks("Start the nodes", PAGE)
-        self.paste("desk", [copy.replace("db0.internal:", f"{name}.internal:")], host)
-        return self.paste(name, install, host)
+        (copy,), (steps,), _ = blocks("Start the nodes", PAGE)
+        self.paste("desk", [copy.replace("db0.internal:", f"{ADDRESSES[name]}:")], host)
+        return self.paste(name, [steps.rpartition(" && ")[0]], host)
 
     def start(self, name):
-        self.paste(name, blocks("Start the nodes", PAGE)[1][-1:])
+        self.paste(name, blocks("Start the nodes", PAGE)[1][0].split(" && ")[-1:])
 
     def wait_voters(self, count):
         def voters():
@@ -205,10 +207,11 @@ def add_a_node(site):
 
 
 def test_three_machines_reach_production_and_grow(site, record_property):
+    copy, start, wait = blocks("Start the nodes", PAGE)
     for name in NODES:
-        assert "valid configuration of 3 nodes" in site.install(name, name)
-        site.start(name)
-    printed = site.paste("db2", blocks("Start the nodes", PAGE)[2])
+        site.paste("desk", copy, name)
+        assert "valid configuration of 3 nodes" in site.paste(name, start, name)
+    printed = site.paste("db2", wait)
     assert len(re.findall(r"(?m)^node\d +ready", printed)) == 3
     site.wait_voters(3)
     assert site.commands <= 15
@@ -234,6 +237,12 @@ def test_a_wrong_folder_is_reported_and_costs_nothing(site):
         run = site.try_run(name, "sudo systemctl start insi")
         assert run.returncode != 0 and site.run(name, "sudo ls /var/lib/insi") == ""
         return run.stderr
+
+    # The operator pastes the commands of db0 at db1. No cluster of its own may start there.
+    site.paste("desk", blocks("Start the nodes", PAGE)[0], "db1")
+    with pytest.raises(AssertionError, match="cannot stat"):
+        site.paste("db1", blocks("Start the nodes", PAGE)[1])
+    assert site.try_run("db1", "command -v insid").returncode != 0
 
     # db2 gets the same folder as db1, and then its own, as the page says.
     for name in "db0", "db1":

@@ -152,6 +152,7 @@ def starts_at_boot(machine):
 @pytest.mark.timeout(600)
 def test_a_new_machine_is_prepared_for_its_node_without_a_folder(prepared):
     prepared.run(f"mkdir /etc/insi && /opt/insi/bin/insid --new-cfg {CONFIG}")
+    prepared.write(CONFIG, prepared.read(CONFIG).replace("./insi-data", "/var/lib/insi"))
     (steps,) = blocks("A new machine", "operations/cluster.md")
     printed = prepared.run(" && ".join(steps).replace("sudo ", "").replace("apt install", "dpkg -i"))
     assert "valid configuration" in printed and "node2 was not started" in printed

@@ -173,7 +173,7 @@ def command_of_service(paths):
 
 def command_of_cron(home):
     page = Path(binaries.SOURCE, "docs", SETUP).read_text()
-    path, command = re.search(r"(?m)^ *(PATH=.*)\n *(?:\* ){5}insi (.*)", page).groups()
+    path, command = re.search(r"'(PATH=.*)\n *(?:\* ){5}insi (.*)'", page).groups()
     assert not set(command) & set("%\\"), "cron would not pass these to the shell"
     config = Path(os.environ["RCLONE_CONFIG"])
     variables = [path.replace("/usr/local/bin", str(config.parent)), f"RCLONE_CONFIG={config}"]

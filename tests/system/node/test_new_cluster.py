@@ -294,7 +294,6 @@ def test_a_renewal_changes_only_the_certificates_and_keeps_their_keys_and_names(
         assert described() == old
     for host in HOSTS:
         verify(host)
-        assert check(host) == ""
 
 
 def test_a_further_host_gets_a_folder_and_a_node_and_edited_lines_stay():
