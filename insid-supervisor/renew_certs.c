@@ -14,7 +14,7 @@
 #include "insid-supervisor/cluster_folder.h"
 #include "insid-supervisor/config_edit.h"
 
-#define RENEW_CERTS_FILE_BYTES_MAX (4 << 20)
+#define RENEW_CERTS_FILE_BYTES_MAX ((size_t)4 << 20)
 
 struct renew_certs {
     const char *folder;

@@ -18,5 +18,6 @@ chmod 0755 "$tree/usr/sbin/policy-rc.d"
     echo 'APT::Get::Assume-Yes "true"; APT::Install-Recommends "false";'
 } >"$tree/etc/apt/apt.conf.d/tests"
 cp /etc/hosts "$tree/etc"
-DEBIAN_FRONTEND=noninteractive chroot "$tree" apt-get install -qq sudo openssh-server openssl curl >/dev/null
+export DEBIAN_FRONTEND=noninteractive
+chroot "$tree" apt-get install -qq sudo openssh-server openssl curl >/dev/null
 tar -cf "$1" -C "$tree" .

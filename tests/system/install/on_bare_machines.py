@@ -133,8 +133,13 @@ class Site:
         until(lambda: voters() == count, f"{count} voters", 60, 0.2)
 
     def certificate(self, host):
-        show = f"openssl s_client -connect {host}.internal:8443 </dev/null 2>/dev/null | openssl x509"
+        show = (
+            f"openssl s_client -connect {host}.internal:8443 </dev/null 2>/dev/null | openssl x509"
+        )
         return self.run("desk", show)
+
+    def wait_certificate(self, host, text):
+        until(lambda: self.certificate(host) == text, f"{host} has loaded it", pause=0.2)
 
     @contextmanager
     def writing(self):
@@ -142,7 +147,9 @@ class Site:
 
         def wait_progress():
             count = self.run("desk", "cat written").count("\n")
-            until(lambda: self.run("desk", "cat written").count("\n") > count + 3, "writes", 60, 0.2)
+            until(
+                lambda: self.run("desk", "cat written").count("\n") > count + 3, "writes", 60, 0.2
+            )
 
         desk.write("/writer", WRITER)
         self.run("desk", "touch written; setsid sh /writer >/dev/null 2>&1 &")
@@ -191,7 +198,7 @@ def renew_the_certificates(site, wait_progress):
         assert site.certificate(name) != renewed
         site.paste("desk", copy, name)
         assert "notAfter=" in site.paste(name, load)
-        until(lambda: site.certificate(name) == renewed, f"{name} has loaded it", pause=0.2)
+        site.wait_certificate(name, renewed)
         wait_progress()
 
 

@@ -154,7 +154,8 @@ def test_a_new_machine_is_prepared_for_its_node_without_a_folder(prepared):
     prepared.run(f"mkdir /etc/insi && /opt/insi/bin/insid --new-cfg {CONFIG}")
     prepared.write(CONFIG, prepared.read(CONFIG).replace("./insi-data", "/var/lib/insi"))
     (steps,) = blocks("A new machine", "operations/cluster.md")
-    printed = prepared.run(" && ".join(steps).replace("sudo ", "").replace("apt install", "dpkg -i"))
+    script = " && ".join(steps).replace("sudo ", "").replace("apt install", "dpkg -i")
+    printed = prepared.run(script)
     assert "valid configuration" in printed and "node2 was not started" in printed
     assert prepared.try_run("pgrep insi").stdout == ""
     assert "node2" in prepared.run("service insi start && insid ctl status")
@@ -193,7 +194,8 @@ def test_the_tarball_takes_a_folder_and_refuses_that_of_another_host(prepared):
     refused = prepared.try_run(f"cp -r prod/db0 /etc/insi && {setup}")
     assert refused.returncode == 3
     assert "node0 belongs on db0, but this machine is db1" in refused.stderr
-    assert "node1 was not started" in prepared.run(f"rm -r /etc/insi; mv prod/db1 /etc/insi; {setup}")
+    prepared.run("rm -r /etc/insi && mv prod/db1 /etc/insi")
+    assert "node1 was not started" in prepared.run(setup)
     prepared.run("/opt/insi/share/insi/insi.init start")
     assert prepared.run(f"{setup} && ls /var/lib/insi") == "node1\n"
 

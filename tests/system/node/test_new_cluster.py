@@ -326,9 +326,14 @@ def test_a_moved_node_keeps_its_id_and_a_removed_one_s_is_not_used_again():
     edit("prod/db0/cluster.yaml", "db1", "moved")
     assert "make them agree" in renew("--hosts", "moved", status=1)
     for path in paths:
-        path.write_text(re.sub(r"  node2:\n(    .*\n)+", "", path.read_text()).replace("db1", "moved"))
+        path.write_text(
+            re.sub(r"  node2:\n(    .*\n)+", "", path.read_text()).replace("db1", "moved")
+        )
     assert "nothing can monitor" in renew("--hosts", "moved,new")
-    assert (files()["moved/node.env"], files()["new/node.env"]) == (b"NODE=node1\n", b"NODE=node3\n")
+    assert (files()["moved/node.env"], files()["new/node.env"]) == (
+        b"NODE=node1\n",
+        b"NODE=node3\n",
+    )
     assert list(config("new")["nodes"]) == ["node0", "node1", "node3"]
 
 
