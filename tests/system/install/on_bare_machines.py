@@ -181,6 +181,7 @@ def set_up_the_rest(site):
     site.paste("desk", copy)
     assert "no node runs here" in site.paste("ops", start)
     site.paste_until("ops", verify, lambda printed: "--before" in printed)
+    site.run("ops", "sudo service cron start")  # without an init system, no package starts itself
     site.paste("ops", push)
     assert "--before" in site.paste("ops", *blocks("Copy it off-site", "operations/archive.md"))
 
