@@ -61,7 +61,7 @@ func (c *Client) PublishWith(ctx context.Context, topic string, data any, option
 	if err = publish.Headers.check(); err != nil {
 		return 0, err
 	}
-	var result struct{ Index uint64 }
+	var result written
 	_, err = c.produce(ctx, publish, func(ctx context.Context, traced Headers) (string, error) {
 		if err := publish.Headers.needs().await(ctx, c); err != nil {
 			return "", err
