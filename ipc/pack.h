@@ -46,6 +46,7 @@ void unpack_init(struct unpack *unpack, struct slice bytes);
 uint32_t unpack_array(struct unpack *unpack); /* element count; never more than bytes left */
 void unpack_array_of(struct unpack *unpack, uint32_t count); /* E_INVALID unless exactly count */
 uint64_t unpack_u64(struct unpack *unpack);
+void unpack_skip_u64s(struct unpack *unpack, unsigned count); /* faster than reading them */
 int64_t unpack_i64(struct unpack *unpack);
 bool unpack_bool(struct unpack *unpack);
 struct slice unpack_bytes(struct unpack *unpack);  /* bin only; borrowed from the input */

@@ -96,6 +96,13 @@ struct worker_stream {
     uint64_t loads_index; /* the snapshot that it was ordered to load; 0: none */
 };
 
+#define WORKER_STREAMS_SEEN 1024 /* more entries than a turn usually commits */
+
+struct worker_streams_seen { /* a committed entry that a stream has decoded */
+    uint64_t index;
+    unsigned workers; /* those with a part in it, as PROC_WORKER_BIT */
+};
+
 struct worker_streams {
     struct worker_streams_hooks hooks;
     struct wal *wal;
@@ -110,6 +117,7 @@ struct worker_streams {
     uint64_t sent_bytes;  /* command bytes sent since the start */
     struct worker_streams_snapshot snapshot;
     struct worker_stream list[PROC_WORKER_COUNT];
+    struct worker_streams_seen seen[WORKER_STREAMS_SEEN]; /* by index, modulo their number */
 };
 
 void worker_streams_init(struct worker_streams *streams,
