@@ -28,6 +28,12 @@ struct usage_account {
     struct quota quota;
 };
 
+struct usage_owner { /* the scope of a queue */
+    bool is_known;
+    uint64_t queue;
+    struct scope scope;
+};
+
 /* Is called after the use of a scope has changed. */
 typedef int usage_change_fn(void *arg, MDB_txn *txn, const struct scope *scope, int64_t added);
 
@@ -38,6 +44,7 @@ struct usage {
     uint64_t steps;             /* backfill steps since the map was opened */
     usage_change_fn *on_change; /* may be NULL */
     void *arg;
+    struct usage_owner last_owner; /* a job has several records, which all ask for it */
     uint64_t loaded, changed;
     struct usage_account accounts[USAGE_ACCOUNTS]; /* used by the open transaction */
 };
