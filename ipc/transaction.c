@@ -10,6 +10,18 @@ bool transaction_allows(int operation)
     return row != NULL && row->runs == COMMAND_RUNS_CALL;
 }
 
+bool transaction_calls(struct slice command, struct slice *list)
+{
+    const int operation = command_operation(command);
+    struct command decoded;
+
+    if ((operation != COMMAND_TRANSACTION && operation != COMMAND_EACH) ||
+        command_decode(&decoded, command) != 0)
+        return false;
+    *list = decoded.calls;
+    return true;
+}
+
 bool transaction_is_possible(struct slice command)
 {
     int operation = command_operation(command);

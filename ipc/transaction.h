@@ -59,6 +59,8 @@
 
 /* Whether such a command may be a call, provided that it does not wait. */
 bool transaction_allows(int operation);
+/* Finds the list of calls in an encoded TRANSACTION or EACH (merged.h). False: it is neither. */
+bool transaction_calls(struct slice command, struct slice *list);
 /* Whether this encoded command is a part, or may turn out to be one when its pieces are joined. */
 bool transaction_is_possible(struct slice command);
 /* The workers that share an entry, as PROC_WORKER_BIT. 0: it is not shared. */

@@ -20,7 +20,8 @@ struct excerpt {
     uint64_t from, commit_index;
 };
 
-/* The archiver has the first entry already, so that one never fills an excerpt. */
+/* The archiver has the first entry already, so that one never fills an excerpt. Neither does a
+ * filler, because an archive may end with any excerpt (I13). */
 static bool excerpts_add(const struct wal_entry *from, void *arg)
 {
     struct excerpt *excerpt = arg;
@@ -31,7 +32,8 @@ static bool excerpts_add(const struct wal_entry *from, void *arg)
     }
     return archive_entry_encode(&excerpt->bytes, &entry) == 0 &&
            entry.index < excerpt->commit_index &&
-           (entry.index == excerpt->from || excerpt->bytes.len < EXCERPTS_BYTES);
+           (entry.index == excerpt->from || from->kind == WAL_EMPTY ||
+            excerpt->bytes.len < EXCERPTS_BYTES);
 }
 
 static int excerpts_read(struct excerpts *excerpts, struct excerpt *excerpt)

@@ -145,10 +145,8 @@ static void raft_follow_append(struct raft *raft, const struct raft_message *mes
                             message->append.count - skip, skip);
     uint64_t shown = RAFT_MUTANT(COMMIT_UNMATCHED) ? raft->log.last_index : matched;
     uint64_t commit = message->append.commit < shown ? message->append.commit : shown;
-    if (commit > raft->commit_index)
-        raft->commit_index = commit;
-    if (commit > raft->announced_index)
-        raft->announced_index = commit;
+    raft->commit_index = raft_fillers_stop(raft, raft->commit_index, commit);
+    raft->announced_index = raft_fillers_stop(raft, raft->announced_index, commit);
     if (matched < raft->commit_index) /* every later leader's log has what is committed */
         matched = raft->commit_index;
     raft_follow_answer(raft, message, matched, wrote);

@@ -25,6 +25,7 @@
     X(COMMIT_UNMATCHED, "a follower commits beyond what matches its leader's log")                 \
     X(COMMIT_BY_LEARNERS, "learners count for commit")                                             \
     X(APPLY_UNDURABLE, "entries are applied before they are on the disk")                          \
+    X(APPLY_AMONG_FILLERS, "a worker stops on a filler, because the disk lacks the rest")          \
     X(LOSS_UNNOTICED, "a node takes part although its maps are ahead of its log")                  \
     X(COPY_LET_IN, "a second process with a member's raft id displaces the member")                \
     X(COPY_RANKED, "a process at the configured address displaces the member")                     \

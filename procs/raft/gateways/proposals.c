@@ -14,10 +14,9 @@ void proposals_fini(struct proposals *proposals)
     buf_fini(&proposals->bytes);
 }
 
-void proposals_add(struct proposals *proposals, const struct proposal_origin *origin,
-                   struct slice entry)
+static void proposals_append(struct proposals *proposals, const struct proposal_origin *origin,
+                             struct slice entry)
 {
-    CHECK(!proposals_is_full(proposals) && entry.len <= LIMIT_ENTRY_BYTES);
     uint32_t number = proposals->count++;
     proposals->origins[number] = *origin;
     proposals->offsets[number] = proposals->bytes.len;
@@ -25,9 +24,19 @@ void proposals_add(struct proposals *proposals, const struct proposal_origin *or
     CHECK(buf_append(&proposals->bytes, entry.data, entry.len) == 0);
 }
 
+void proposals_add(struct proposals *proposals, const struct proposal_origin *origin,
+                   struct slice entry)
+{
+    static const struct proposal_origin nobody = {.gateway = PROPOSAL_OF_WORKER};
+    CHECK(!proposals_is_full(proposals) && entry.len <= LIMIT_ENTRY_BYTES);
+    for (uint32_t left = merged_fillers(entry); left > 0; left--)
+        proposals_append(proposals, &nobody, slice_text(""));
+    proposals_append(proposals, origin, entry);
+}
+
 bool proposals_is_full(const struct proposals *proposals)
 {
-    return proposals->count == PROPOSALS_MAX || proposals->bytes.len >= PROPOSALS_BYTES;
+    return proposals->count >= PROPOSALS_MAX || proposals->bytes.len >= PROPOSALS_BYTES;
 }
 
 uint8_t *proposals_entry(struct proposals *proposals, uint32_t number)

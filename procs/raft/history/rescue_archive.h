@@ -32,7 +32,8 @@ int rescue_archive_open(struct rescue_archive *source, const char *folder);
 /* Checks all files that a point needs. point: a valid --before, or NULL for the end. Warns of a bad
  * file if others replace it. Call it once. E_DENIED. */
 int rescue_archive_find(struct rescue_archive *source, const char *point);
-/* Visits the entries between the backup and the point. E_DENIED, or the error of visit. */
+/* Visits the entries between the backup and the point, as rescue_source_read does. E_DENIED, or the
+ * error of visit. */
 int rescue_archive_read(struct rescue_archive *source, rescue_visit_fn *visit, void *arg);
 void rescue_archive_close(struct rescue_archive *source);
 

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "ipc/merged.h"
+
 int rescue_scan_compare(const void *a, const void *b)
 {
     const struct wal_entry_id *left = a, *right = b;
@@ -19,12 +21,15 @@ static bool rescue_scan_contradicts(const struct rescue_scan *scan, const struct
     return proof && proof->term != entry->term;
 }
 
-/* Rule 2. */
+/* Rules 2 and 5. */
 static bool rescue_scan_proves(const struct rescue_scan *scan, const struct wal_entry *entry)
 {
-    for (size_t i = 0; i < scan->proof_count; i++)
-        if (scan->proofs[i].term == entry->term && scan->proofs[i].index >= entry->index)
+    for (size_t i = 0; i < scan->proof_count; i++) {
+        const struct wal_entry_id *proof = &scan->proofs[i];
+        if (proof->term == entry->term && (entry->kind == WAL_EMPTY ? proof->index == entry->index
+                                                                    : proof->index >= entry->index))
             return true;
+    }
     return false;
 }
 
@@ -40,8 +45,10 @@ bool rescue_scan_take(struct rescue_scan *scan, const struct wal_entry *entry, u
     if (entry->index <= scan->base_index || rescue_scan_contradicts(scan, entry))
         return false;
     scan->last_index = entry->index;
-    if (scan->time_ms != 0 && scan->before == 0 && stamp_ms >= scan->time_ms)
+    if (scan->time_ms != 0 && scan->before == 0 && stamp_ms >= scan->time_ms) {
         scan->before = entry->index;
+        scan->fillers = merged_fillers(entry->payload);
+    }
     const bool matters = entry->index == scan->limit_index ||
                          (scan->before != 0 && entry->index >= scan->before - 1);
     if (matters && rescue_scan_proves(scan, entry))

@@ -8,7 +8,11 @@
  *      the entries before it are of another log, without a visible gap. An incomplete copy
  *      of a history may hide that snapshot, so no entry may contradict a manifest either.
  *   4. The point of a time is the first entry that is stamped at or after it. That entry must be
- *      committed too, or an earlier stamp could take its place.
+ *      committed too, or an earlier stamp could take its place. The point of a merged pipeline
+ *      is its first filler (ipc/merged.h).
+ *   5. The entry before the point may be a filler, and the write of that index is then in a later
+ *      entry. So an empty entry is proven only together with a later one, or if a manifest or
+ *      log-end names it, which never name a filler (I13).
  */
 #ifndef INSI_RAFT_RESCUE_SCAN_H
 #define INSI_RAFT_RESCUE_SCAN_H
@@ -26,6 +30,7 @@ struct rescue_scan {
     size_t proof_count;
 
     uint64_t last_index;   /* end of the log so far, if it has an entry after the snapshot */
+    uint32_t fillers;      /* the point of time_ms is this many entries below `before` */
     uint64_t proven_index; /* the entries up to here are committed */
 };
 

@@ -38,7 +38,8 @@ int rescue_source_open(struct rescue_source *source, const struct rescue_point *
 /* Refuses a rescue in this folder if its disk lacks the space (base/backup/rescue_space.h). */
 int rescue_source_check_space(const struct rescue_source *source, const char *folder);
 /* Visits the entries between the snapshot and the point. One that does not follow the last one
- * overrides the entries from its index on. An error of visit is returned, and not logged. */
+ * overrides the entries from its index on. That is also how a merged pipeline that spans the point
+ * comes: cut, in place of the last filler. An error of visit is returned, and not logged. */
 int rescue_source_read(struct rescue_source *source, rescue_visit_fn *visit, void *arg);
 void rescue_source_close(struct rescue_source *source);
 

@@ -9,8 +9,8 @@
 
 struct replay_cost {
     uint64_t bytes; /* size of the entries in the log */
-    /* Storage's commands, with each call of a transaction and each item of a batch. A command in
-     * pieces has one for each piece: its bytes usually weigh more than its records. */
+    /* Storage's commands, with each call of a transaction or a merged pipeline, and each item of a
+     * batch. A command in pieces has one for each piece: its bytes usually weigh more. */
     uint64_t records;
 };
 

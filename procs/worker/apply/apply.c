@@ -157,7 +157,7 @@ static int apply_defer(const struct apply_context *context, uint64_t session, ui
         effects->deferred = mem_grow(effects->deferred, &effects->deferred_capacity,
                                      sizeof(effects->deferred[0]), APPLY_DEFERRED_FIRST);
     effects->deferred[effects->deferred_count++] = (struct apply_deferred){
-        session, sequence, error, effects->deferred_details.len, detail.len};
+        session, sequence, context->index, error, effects->deferred_details.len, detail.len};
     CHECK(buf_append(&effects->deferred_details, detail.data, detail.len) == 0);
     return 0;
 }

@@ -47,6 +47,7 @@ struct session_result worker_result_shorten(const struct session_result *result,
 /* The result that an entry gives to an earlier command, which has waited for it. */
 struct apply_deferred {
     uint64_t session, sequence;
+    uint64_t index; /* that of the entry, or of its call in a merged pipeline */
     int error;
     size_t detail_at, detail_len; /* location in deferred_details */
 };
@@ -80,7 +81,7 @@ void apply_effects_free(struct apply_effects *effects);
 
 struct apply_context {
     MDB_txn *txn;
-    uint64_t index;             /* log index */
+    uint64_t index;             /* log index; each call of a merged pipeline has its own */
     uint64_t stamp_ms;          /* cluster time, stamped by the leader */
     uint32_t level;             /* the cluster's at this index; the outcome may depend on it */
     uint64_t session, sequence; /* identify the command; session 0: none */

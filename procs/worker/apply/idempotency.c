@@ -104,10 +104,9 @@ static void idempotency_count(struct idempotency *idempotency, uint64_t number)
         holder = mem_alloc(sizeof(*holder));
         table_add(&idempotency->holders, &holder->entry, table_hash_number(result->holder));
     }
-    idempotency->use.count++;
-    idempotency->use.large_bytes += result->large_bytes;
-    holder->use.count++;
-    holder->use.large_bytes += result->large_bytes;
+    const struct remembered_use use = remembered_use_of(result->error, result->large_bytes);
+    remembered_add(&idempotency->use, use);
+    remembered_add(&holder->use, use);
 }
 
 static void idempotency_uncount(struct idempotency *idempotency, uint64_t number)
@@ -115,10 +114,10 @@ static void idempotency_uncount(struct idempotency *idempotency, uint64_t number
     const struct idempotency_result *result = idempotency_at(idempotency, number);
     struct idempotency_holder *holder = idempotency_find_holder(idempotency, result->holder);
     CHECK(holder != NULL);
-    idempotency->use.count--;
-    idempotency->use.large_bytes -= result->large_bytes;
-    holder->use.large_bytes -= result->large_bytes;
-    if (--holder->use.count > 0)
+    const struct remembered_use use = remembered_use_of(result->error, result->large_bytes);
+    remembered_subtract(&idempotency->use, use);
+    remembered_subtract(&holder->use, use);
+    if (holder->use.count > 0)
         return;
     table_remove(&idempotency->holders, &holder->entry);
     free(holder);

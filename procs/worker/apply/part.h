@@ -30,6 +30,11 @@ void part_reset(struct part *part); /* before each entry */
  * E_CORRUPT. */
 int part_apply(struct part *part, const struct worker_kind *kind,
                const struct apply_context *context, const struct command *command);
+
+/* Like apply_command, for an encoded call. Its result is E_BAD_COMMAND unless it is of this scope,
+ * and may be a call. */
+int part_run_call(const struct worker_kind *kind, const struct apply_context *context,
+                  const struct scope *scope, struct slice bytes, struct worker_result *result);
 /* Refuses the part as a whole, after its calls have run. */
 void part_refuse(struct part *part, int error);
 /* Refuses the part because a sibling has refused its own. An earlier refusal stays the result. */

@@ -3,6 +3,7 @@
 #ifndef INSI_PROCS_WORKER_APPLY_REMEMBERED_H
 #define INSI_PROCS_WORKER_APPLY_REMEMBERED_H
 
+#include "base/error.h"
 #include "procs/worker/apply/sessions.h"
 
 #define IDEMPOTENCY_MS 600000       /* a result is remembered for this long, in cluster time */
@@ -17,7 +18,9 @@ struct remembered {  /* the result of one write */
 };
 
 struct remembered_use { /* usage of a table */
-    uint64_t count, large_bytes;
+    uint64_t count;
+    uint64_t large_bytes;  /* the large results, except ... */
+    uint64_t merged_bytes; /* ... those of merged pipelines, which are stored as E_MERGED */
 };
 
 struct remembered_uses {
@@ -32,6 +35,33 @@ static inline bool remembered_is_known(uint64_t written_ms, uint64_t stamp_ms)
 static inline uint32_t remembered_large_bytes(struct slice detail)
 {
     return detail.len > IDEMPOTENCY_SMALL_BYTES ? (uint32_t)detail.len : 0;
+}
+
+/* The usage of one result. */
+static inline struct remembered_use remembered_use_of(int error, uint32_t large_bytes)
+{
+    return error == E_MERGED ? (struct remembered_use){.count = 1, .merged_bytes = large_bytes}
+                             : (struct remembered_use){.count = 1, .large_bytes = large_bytes};
+}
+
+static inline struct remembered_use remembered_result_use(const struct session_result *result)
+{
+    return remembered_use_of(result->error, remembered_large_bytes(result->detail));
+}
+
+static inline void remembered_add(struct remembered_use *sum, struct remembered_use use)
+{
+    sum->count += use.count;
+    sum->large_bytes += use.large_bytes;
+    sum->merged_bytes += use.merged_bytes;
+}
+
+/* The numbers may wrap around. Adding such a difference to a sum still gives the right result. */
+static inline void remembered_subtract(struct remembered_use *sum, struct remembered_use use)
+{
+    sum->count -= use.count;
+    sum->large_bytes -= use.large_bytes;
+    sum->merged_bytes -= use.merged_bytes;
 }
 
 #endif
