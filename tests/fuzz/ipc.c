@@ -4,6 +4,7 @@
 #include "ipc/command.h"
 #include "ipc/entry.h"
 #include "ipc/hello.h"
+#include "ipc/merged.h"
 #include "ipc/popped.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/unit/ipc/message_samples.h"
@@ -104,10 +105,12 @@ static void try_command(struct slice input)
 {
     struct command command;
     struct buf first, second;
+    const struct slice inner = command_inner(input);
     (void)command_weight(input);
     if (command_decode(&command, input) != 0)
         return;
     CHECK(command_operation(input) == (int)command.operation);
+    CHECK(slice_equal(inner, command_is_wrapper((int)command.operation) ? command.inner : input));
     buf_init(&first, LIMIT_ENTRY_BYTES);
     buf_init(&second, LIMIT_ENTRY_BYTES);
     encode_command(&first, &command);
@@ -228,6 +231,47 @@ static void give_entries(void (*add)(struct slice seed))
     buf_fini(&bytes);
 }
 
+/* ---- merged pipelines ---- */
+
+/* Takes the input as an entry, and as the detail of its result. */
+static void try_merged(struct slice input)
+{
+    const uint32_t fillers = merged_fillers(input);
+    struct merged_reader reader;
+    struct merged_result result;
+    struct buf cut;
+    buf_init(&cut, LIMIT_ENTRY_BYTES);
+    CHECK(merged_cut(&cut, input, MERGED_CALLS, MERGED_CALLS) == (fillers > 0));
+    CHECK(fillers == 0 || merged_fillers(buf_slice(&cut)) == fillers - 1);
+    buf_fini(&cut);
+    merged_read(&reader, input, MERGED_CALLS);
+    while (merged_next(&reader, &result))
+        CHECK(result.place < MERGED_CALLS && result.detail.len < input.len);
+}
+
+static void give_merged(void (*add)(struct slice seed))
+{
+    const struct command wrapper = {COMMAND_IDEMPOTENT_KEY,
+                                    .idempotency_hash = slice_text("key of 16 bytes!")};
+    const struct command each = {COMMAND_EACH, .places = slice_text("\x01\x02\x05"),
+                                 .calls = slice_text("\xc4\x03one\xc4\x03two\xc4\x05three")};
+    struct buf command, bytes;
+    struct pack pack;
+    buf_init(&command, 4096);
+    buf_init(&bytes, 4096);
+    CHECK(command_encode(&command, &wrapper) == 0 && command_encode(&command, &each) == 0);
+    const struct entry entry = {.part_count = 1, .parts = {{PROC_CACHEQ, buf_slice(&command)}}};
+    CHECK(entry_encode(&bytes, &entry) == 0);
+    add(buf_slice(&bytes));
+    buf_clear(&bytes);
+    pack_init(&pack, &bytes);
+    pack_u64(&pack, 1);
+    merged_pack_result(&pack, &(struct merged_result){.place = 200, .detail = slice_text("12")});
+    add(buf_slice(&bytes));
+    buf_fini(&command);
+    buf_fini(&bytes);
+}
+
 /* ---- the results of pops and peeks ---- */
 
 static void encode_popped(struct buf *out, const struct popped *popped)
@@ -285,7 +329,10 @@ static void give_popped(void (*add)(struct slice seed))
     buf_fini(&bytes);
 }
 
-const struct fuzz_target fuzz_targets[] = {
-    {"message", try_message, give_messages}, {"hello", try_hello, give_hello},
-    {"command", try_command, give_commands}, {"entry", try_entry, give_entries},
-    {"popped", try_popped, give_popped},     {NULL, NULL, NULL}};
+const struct fuzz_target fuzz_targets[] = {{"message", try_message, give_messages},
+                                           {"hello", try_hello, give_hello},
+                                           {"command", try_command, give_commands},
+                                           {"entry", try_entry, give_entries},
+                                           {"popped", try_popped, give_popped},
+                                           {"merged", try_merged, give_merged},
+                                           {NULL, NULL, NULL}};

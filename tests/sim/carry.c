@@ -13,6 +13,8 @@ static struct sim_entry sim_carry_entry(struct sim_world *world, struct sim_node
     case RAFT_APPEND_RECEIVED:
         return node->receiving->entries[update->append_skip + number];
     case RAFT_APPEND_PROPOSED:
+        if (node->proposing[number] == 0)
+            return (struct sim_entry){.term = update->term, .is_filler = true};
         return (struct sim_entry){.term = update->term,
                                   .command = node->proposing[number],
                                   .bytes = SIM_ENTRY_BYTES,
@@ -50,6 +52,9 @@ static void sim_carry_write(struct sim_world *world, struct sim_node *node,
     for (uint64_t i = 0; i < write->count; i++) {
         write->entries[i] = sim_carry_entry(world, node, update, i, config);
         sim_time_note(world, node, write->entries[i].stamp_ms);
+        const struct sim_entry *last = sim_log_at(&node->log, update->append_first + i - 1);
+        if (last && last->is_filler && last->term != write->entries[i].term)
+            SIM_MARK(world, fillers_left);
         sim_log_append(&node->log, update->append_first + i, &write->entries[i]);
         sim_check_entry(world, node, update->append_first + i);
     }

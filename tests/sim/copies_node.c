@@ -16,6 +16,7 @@ struct copies_input { /* what a step may append */
 static struct raft_entry copies_describe(const struct copies_entry *entry)
 {
     return (struct raft_entry){.term = entry->id.term,
+                               .bytes = SIM_ENTRY_BYTES,
                                .config = entry->is_config ? &entry->members->config : NULL};
 }
 

@@ -14,7 +14,8 @@
 #define DISTANCE_TICK_NS (100 * SIM_MS)
 #define DISTANCE_TIMEOUT 10 /* the election timeout; all times are in ticks */
 #define DISTANCE_END 200
-#define DISTANCE_LOAD_MAX 200 /* entries per tick */
+#define DISTANCE_LOAD_MAX 200  /* entries per tick */
+#define DISTANCE_ENTRY_BYTES 1 /* so that only the number of entries limits an APPEND */
 #define DISTANCE_QUEUE 2048
 
 enum { DISTANCE_LEADER = 1, DISTANCE_LEARNER };
@@ -78,7 +79,8 @@ static void distance_serve(struct distance_world *world, struct distance_node *n
         struct raft_message message = node->inbox[node->received++ % DISTANCE_QUEUE].raft;
         if (message.kind == RAFT_MESSAGE_APPEND) {
             for (uint32_t i = 0; i < message.append.count; i++)
-                entries[i] = (struct raft_entry){.term = message.term};
+                entries[i] =
+                    (struct raft_entry){.term = message.term, .bytes = DISTANCE_ENTRY_BYTES};
             message.append.entries = entries;
         }
         distance_step(world, node, (struct raft_event){RAFT_EVENT_RECEIVE, .message = &message});
@@ -114,7 +116,9 @@ static void distance_change(struct distance_world *world, enum raft_change_kind 
 
 static void distance_tick(struct distance_world *world)
 {
-    static const uint32_t sizes[DISTANCE_LOAD_MAX];
+    uint32_t sizes[DISTANCE_LOAD_MAX];
+    for (uint32_t i = 0; i < world->load; i++)
+        sizes[i] = DISTANCE_ENTRY_BYTES;
     distance_step(world, &world->leader,
                   (struct raft_event){RAFT_EVENT_PROPOSE, .propose = {world->load, sizes, 0}});
     world->written[world->now] = raft_last_index(world->leader.core);

@@ -15,6 +15,7 @@
 #define GATEWAY_TRY_SHIFT 24
 #define GATEWAY_CALM_OPS 64 /* kept for the end, when all must be done */
 #define GATEWAY_RETRY_TIMEOUTS 8
+#define GATEWAY_ENTRIES_MAX (SIM_BATCH_MAX * (1 + SIM_FILLERS_MAX))
 
 static uint32_t sim_gateway_open(struct sim_world *world, struct sim_node *node,
                                  enum sim_op_state state)
@@ -129,6 +130,22 @@ static void sim_gateway_keep(struct sim_world *world, const struct sim_node *nod
                                            .pointer = mem_copy(&rest, sizeof(rest))});
 }
 
+/* Some commands stand for merged pipelines. Returns the number of entries; a filler is 0. */
+static uint32_t sim_gateway_add_fillers(struct sim_world *world, const struct sim_batch *batch,
+                                        uint32_t out[GATEWAY_ENTRIES_MAX])
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < batch->count; i++) {
+        const bool is_merged =
+            world->has_fillers && !world->scripted && rng_below(&world->filler_rng, 3) == 0;
+        uint64_t fillers = is_merged ? rng_between(&world->filler_rng, 1, SIM_FILLERS_MAX) : 0;
+        for (; fillers > 0; fillers--)
+            out[count++] = 0;
+        out[count++] = batch->commands[i];
+    }
+    return count;
+}
+
 /* A proposal arrives at a raft process. */
 void sim_gateway_take(struct sim_world *world, struct sim_node *node, const struct sim_batch *batch)
 {
@@ -141,13 +158,13 @@ void sim_gateway_take(struct sim_world *world, struct sim_node *node, const stru
         sim_gateway_keep(world, node, batch);
         return;
     }
-    uint32_t bytes[SIM_BATCH_MAX];
-    for (uint32_t i = 0; i < batch->count; i++)
-        bytes[i] = SIM_ENTRY_BYTES;
-    struct raft_event event = {.kind = RAFT_EVENT_PROPOSE,
-                               .propose = {batch->count, bytes, batch->term}};
+    uint32_t commands[GATEWAY_ENTRIES_MAX], bytes[GATEWAY_ENTRIES_MAX];
+    const uint32_t count = sim_gateway_add_fillers(world, batch, commands);
+    for (uint32_t i = 0; i < count; i++)
+        bytes[i] = commands[i] != 0 ? SIM_ENTRY_BYTES : 0;
+    struct raft_event event = {.kind = RAFT_EVENT_PROPOSE, .propose = {count, bytes, batch->term}};
     struct raft_update update;
-    node->proposing = batch->commands;
+    node->proposing = commands;
     sim_trace(world, "%lu is asked to take %u commands, the first %u, of term %lu", node->id,
               batch->count, batch->commands[0], batch->term);
     sim_node_step(world, node, &event, &update);

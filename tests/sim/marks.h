@@ -17,6 +17,7 @@
     X(append_rejected, "appends that did not fit")                                                 \
     X(append_overtook, "appends that had to wait for the disk at the leader")                      \
     X(old_term_committed, "entries of an earlier term that a leader committed")                    \
+    X(fillers_left, "fillers whose entry was lost with its leader")                                \
     X(acked_after_disk, "answers to appends that waited for the disk")                             \
     X(config_changes, "changes of members taken")                                                  \
     X(config_refused, "changes of members refused")                                                \

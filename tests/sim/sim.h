@@ -31,6 +31,7 @@
 #define SIM_OPS_MAX 1024  /* what clients ask in one seed */
 #define SIM_OPEN_MAX 48   /* ... at one node, unanswered */
 #define SIM_BATCH_MAX 8   /* commands in one proposal */
+#define SIM_FILLERS_MAX 3 /* fillers before one command */
 #define SIM_APPEND_MAX 64 /* entries of one APPEND */
 #define SIM_WINDOW_MIN 16 /* entries in flight to a peer; with fewer, it cannot keep up */
 #define SIM_ENTRY_BYTES 100
@@ -44,6 +45,7 @@ struct sim_entry {
     uint32_t bytes;
     const struct raft_config *config; /* owned by the world */
     uint64_t stamp_ms;                /* cluster time, of a command */
+    bool is_filler;
 };
 
 struct sim_log { /* entries base + 1 ... */
@@ -164,7 +166,7 @@ struct sim_node {
     struct sim_rejoin rejoin;
     /* During a step: the event's data. */
     const struct sim_message *receiving;
-    const uint32_t *proposing;
+    const uint32_t *proposing; /* 0: a filler */
     const struct sim_snapshot *arriving;
     /* From the last update. */
     enum raft_role role;
@@ -346,6 +348,8 @@ struct sim_world {
     uint64_t seed;
     struct sim_profile profile;
     struct rng rng;
+    struct rng filler_rng; /* apart, so that a seed without fillers draws nothing for them */
+    bool has_fillers;
     uint64_t now_ns, order;
     struct sim_event *heap;
     uint32_t heap_count, heap_capacity;

@@ -91,10 +91,16 @@ void sim_worker_apply(struct sim_world *world, struct sim_node *node, uint32_t n
     if (up_to > node->commit)
         up_to = node->commit;
     uint64_t stop = sim_snapshot_stop_at(node, number);
-    for (uint32_t i = 0; (i < WORKER_CHUNK || world->scripted) && machine->applied < up_to &&
-                         machine->applied < stop;
-         i++)
+    bool is_on_filler = false; /* only a payload ends a batch */
+    for (uint32_t i = 0; (i < WORKER_CHUNK || is_on_filler || world->scripted) &&
+                         machine->applied < up_to && machine->applied < stop;
+         i++) {
         sim_worker_run(world, node, number, machine->applied + 1);
+        is_on_filler = sim_log_at(&node->log, machine->applied)->is_filler;
+    }
+    if (is_on_filler)
+        sim_fail(world, "fillers", "worker %u of node %lu stops on the filler %lu (I13)", number,
+                 node->id, machine->applied);
     sim_snapshot_collect(world, node, number);
     sim_worker_publish(world, node, number);
     sim_worker_report_soon(world, node);

@@ -62,7 +62,7 @@ int node_receive(struct node *node, const struct raft_message *message)
     return node_step(node, &(struct raft_event){.kind = RAFT_EVENT_RECEIVE, .message = message});
 }
 
-static void node_propose_sizes(struct node *node, const uint32_t *bytes, uint32_t count)
+void node_propose_sizes(struct node *node, const uint32_t *bytes, uint32_t count)
 {
     struct raft_event event = {.kind = RAFT_EVENT_PROPOSE};
     event.propose.count = count;

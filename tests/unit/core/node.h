@@ -25,6 +25,7 @@ void node_start(struct node *node);
 void node_wait(struct node *node, uint64_t ns); /* time passes, then a TIME event */
 int node_receive(struct node *node, const struct raft_message *message);
 void node_propose(struct node *node, uint32_t count); /* 100 bytes each */
+void node_propose_sizes(struct node *node, const uint32_t *bytes, uint32_t count);
 void node_propose_large(struct node *node, uint32_t bytes);
 void node_persist(struct node *node); /* all writes so far */
 void node_persist_only(struct node *node, uint64_t write);

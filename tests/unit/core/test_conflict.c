@@ -24,7 +24,7 @@ static void follower_start(uint64_t snapshot_index)
     raft_free(&node.raft);
     node.raft = raft_new(&node.options);
     for (uint64_t index = 11; index <= 20; index++)
-        raft_load(node.raft, index, &(struct raft_entry){.term = 3});
+        raft_load(node.raft, index, &(struct raft_entry){.term = 3, .bytes = 100});
     node_start(&node);
 }
 

@@ -19,6 +19,7 @@ static const struct {
     {COMMAND_PIECE_DROP, 1, "9305" SCOPE "10"},
     {COMMAND_IDEMPOTENT, 1, "9606" SCOPE "c41068617368206f662031362062797465731314"},
     {COMMAND_TRANSACTION, 2, "9407" SCOPE "04c40563616c6c73"},
+    {COMMAND_EACH, 12, "94ccb8" SCOPE "c4020007c40563616c6c73"},
     {COMMAND_IDEMPOTENT_KEY, 4, "9708" SCOPE "c41068617368206f66203136206279746573131404"},
     {COMMAND_IDEMPOTENT_SLOT, 4, "9809" SCOPE "c41068617368206f662031362062797465732a131404"},
     {COMMAND_SLOTS_EXPIRE, 4, "92cc82" SCOPE},
@@ -231,6 +232,7 @@ static struct command sample(enum command_operation operation)
         .name = slice_text("name"),
         .owner = slice_text("owner"),
         .calls = slice_text("calls"),
+        .places = slice_of("\x00\x07", 2),
         .limits = slice_text("56 bytes: eight for each of the seven limits of a scope."),
         .apikey_ids = slice_text("ids"),
         .parent = slice_text("parent")};

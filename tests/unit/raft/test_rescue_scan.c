@@ -130,3 +130,30 @@ Test(rescue_scan, it_opens_only_committed_points_and_all_that_no_install_hides)
     }
     cr_assert_gt(hidden, 0);
 }
+
+static bool scan_takes(struct rescue_scan *scan, uint64_t index, uint64_t term,
+                       enum wal_entry_kind kind)
+{
+    cr_assert(rescue_scan_take(scan, &(struct wal_entry){index, term, kind, {0}}, 0));
+    return rescue_scan_is_done(scan);
+}
+
+Test(rescue_scan, a_point_among_fillers_needs_the_committed_end_of_them)
+{
+    const struct wal_entry_id proofs[] = {{13, 2}};
+    const struct rescue_scan start = {.base_index = 10,
+                                      .limit_index = UINT64_MAX,
+                                      .before = 12,
+                                      .proofs = proofs,
+                                      .proof_count = 1};
+    struct rescue_scan scan = start;
+    cr_assert_not(scan_takes(&scan, 11, 2, WAL_EMPTY));
+    cr_assert_not(scan_takes(&scan, 12, 2, WAL_EMPTY));
+    cr_assert(scan_takes(&scan, 13, 2, WAL_COMMAND));
+
+    scan = start; /* a deposed leader's entry is no proof, but the next leader's first one is */
+    cr_assert_not(scan_takes(&scan, 11, 1, WAL_EMPTY));
+    cr_assert_not(scan_takes(&scan, 12, 1, WAL_EMPTY));
+    cr_assert_not(scan_takes(&scan, 13, 1, WAL_COMMAND));
+    cr_assert(scan_takes(&scan, 13, 2, WAL_EMPTY));
+}
