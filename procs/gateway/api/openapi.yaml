@@ -2522,7 +2522,12 @@ paths:
   /pipeline:
     post:
       security: [token: []]
-      parameters: [*Prefer]
+      parameters:
+        - *Prefer
+        - <<: *IdempotencyKey
+          x-since: 1.2.0
+          description: Merges the pipeline. Its 1 to 256 writes are then retried together.
+        - {<<: *IdempotencySlot, x-since: 1.2.0}
       operationId: callMany
       x-since: 0.5.0
       tags: [transactions]
@@ -2530,6 +2535,7 @@ paths:
       description: >-
         Each call needs its own right. The calls are not ordered among themselves. Pops,
         acquisitions, calls that wait, streams, blobs and admin calls get 400 as their result.
+        In a merged pipeline, a call that was not made may get 409 NOT_MERGED as its result.
       requestBody:
         required: true
         content:
@@ -2559,8 +2565,10 @@ paths:
                       idempotency_key: {type: string,
                                         description: The text of the header `Idempotency-Key`.}
                       slot: {type: string, description: The text of the header `Idempotency-Slot`.}
+                      withdrawn: {type: boolean, x-since: 1.2.0,
+                                  description: 'In a merged pipeline: do not make this call.'}
       responses:
-        <<: *post_errors
+        <<: *write_results
         '200':
           description: Every call has its result, which may be an error.
           headers: {Insi-Level: *InsiLevel, Preference-Applied: *PreferenceApplied}

@@ -247,7 +247,8 @@ def test_each_write_has_the_headers_of_its_row(operations):
             continue
         taken = {"Prefer"}
         is_of_data = row.kind == "WRITE" and row.right.startswith(("MAY_", "BY_CALL"))
-        if is_of_data and not row.has("KEY_IN_PATH") and not row.has("STREAMS_BODY"):
+        is_plain = not row.has("KEY_IN_PATH") and not row.has("STREAMS_BODY")
+        if (is_of_data and is_plain) or row.has("HAS_INNER"):
             taken |= {"Idempotency-Key", "Idempotency-Slot"}
         if ".takes_tags" in row.text:
             taken |= {"If-Match", "If-None-Match"}
