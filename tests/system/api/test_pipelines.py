@@ -141,7 +141,7 @@ def test_an_unknown_path_and_a_lone_surrogate_fail_alone(api):
 
 def test_a_request_that_is_refused_makes_no_call(api):
     body = {"do": [set_call("a")]}
-    for header in ("Idempotency-Key", "Idempotency-Slot", "If-Match", "If-None-Match"):
+    for header in ("Idempotency-Slot", "If-Match", "If-None-Match"):
         assert (
             header
             in expect(api.call("POST", "/pipeline", body, {header: "*"}), 400).json["message"]

@@ -60,7 +60,7 @@ def test_mirrors_are_right_at_each_index(make_cluster):
     ended = time.monotonic() + SECONDS
     while time.monotonic() < ended:
         judged = min(time.monotonic() + ROUND, ended)
-        with Truth(cluster.nodes, cluster.create_key("mirrors"), seed) as truth:
+        with Truth(cluster.nodes, cluster.create_key("mirrors"), seed, merges=True) as truth:
             with Mirrors(truth) as mirrors:
                 mirrors.wait_progress()
                 while time.monotonic() < judged:

@@ -69,8 +69,10 @@ def wait_for_room(client):
 def run_round(cluster, nemesis, end):
     token = cluster.create_key("cache")
     groups = GroupLoad(cluster, steady=nemesis.chance.random() < 0.5)
-    with Workload(cluster) as work, Bank(cluster) as bank, Revocations(cluster) as keys:
-        with JobLoad(cluster) as jobs, groups, CacheLoad(cluster.nodes, token, 3) as cache:
+    work = Workload(cluster, merges=True)
+    with work, Bank(cluster) as bank, Revocations(cluster) as keys:
+        jobs = JobLoad(cluster, merges=True)
+        with jobs, groups, CacheLoad(cluster.nodes, token, 3) as cache:
             nemesis.full_tmpfs_everywhere(work, bank, jobs, groups, cache, keys)
             nemesis.step(work, bank, jobs, groups, cache, keys)  # even if that has used up the time
             while time.monotonic() < end:

@@ -118,12 +118,9 @@ class Client:
 
     def pipeline(self, *calls):
         """An Answer for each call. Its headers are the other fields of its result."""
-        results = expect(self.post("/pipeline", {"do": calls}), 200).json["results"]
-        assert len(results) == len(calls)
-        return [
-            Answer(result.pop("status"), result, json.dumps(result.pop("body")).encode())
-            for result in results
-        ]
+        answers = results_of(self.post("/pipeline", {"do": calls}))
+        assert len(answers) == len(calls)
+        return answers
 
     # blobs; if_match="*" stands for the header If-Match
     def blob(self, method, key, content=None, **headers):
@@ -290,6 +287,14 @@ class Client:
 
     def transfer(self, node_id):
         return self.post("/admin/cluster/transfer", {"id": node_id})
+
+
+def results_of(pipeline):
+    """An Answer for each call of a pipeline that has succeeded."""
+    return [
+        Answer(result.pop("status"), result, json.dumps(result.pop("body")).encode())
+        for result in json.loads(expect(pipeline, 200).body)["results"]
+    ]
 
 
 def expect(answer, status, error_type=None):

@@ -18,7 +18,7 @@ from check.job_options import LEASE
 from check.models import EMPTY, LOST, MISSING
 from check.random_jobs import JobCalls
 
-from . import timing
+from . import merged, timing
 from .client import expect
 from .wait import until
 from .workload import Caller, Workload
@@ -82,6 +82,9 @@ class JobCaller(Caller):
             self.key = name if call in ("jobs/move", "jobs/purge", "jobs/pause") else None
         return call, "jobs", arguments
 
+    def _merges_now(self):
+        return False  # _send does that, for the writes that it can repeat
+
     def _begin(self):
         self.is_repeated = bool(self.key) and self.operation.outcome == UNKNOWN
         if not self.is_repeated:
@@ -94,6 +97,8 @@ class JobCaller(Caller):
             return self.connection.queue_items(
                 arguments["queue"], state=arguments["state"], limit=5
             )
+        if self.group.merges:
+            return merged.post_among_others(self.connection, *request(kind, **arguments), self.key)
         return self.connection.post(*request(kind, **arguments), self.key)
 
     def _note(self, operation, answer):

@@ -11,6 +11,7 @@ import threading
 import time
 import uuid
 
+from . import merged
 from .client import Dropped
 
 OF = ("values", "atomics", "cache")
@@ -69,7 +70,10 @@ class Author(threading.Thread):
             if self.client is None:
                 self.client = self.chance.choice(self.truth.nodes).client(self.truth.token, 5)
             try:
-                answer = self.client.post(path, body, name)
+                if self.truth.merges:
+                    answer = merged.post_among_others(self.client, path, body, name)
+                else:
+                    answer = self.client.post(path, body, name)
             except Dropped:
                 self.client = None
                 time.sleep(0.02)
@@ -188,10 +192,11 @@ class Author(threading.Thread):
 
 
 class Truth:
-    """Some authors. Use it as a context manager: leaving stops them."""
+    """Some authors. Use it as a context manager: leaving stops them. merges: most of their writes
+    are calls of merged pipelines, which need level 12."""
 
-    def __init__(self, nodes, token, seed, count=4):
-        self.nodes, self.token, self.seed = nodes, token, seed
+    def __init__(self, nodes, token, seed, count=4, merges=False):
+        self.nodes, self.token, self.seed, self.merges = nodes, token, seed, merges
         self.stopping = threading.Event()
         self.authors = [Author(self, number) for number in range(count)]
 

@@ -7,7 +7,10 @@ connection ends. It has one request under way and never repeats one.
 
 Each request is chosen at random: fresh keys, a few hot keys (set, get, delete, setnx, cas), a few
 counters (bump), and cache entries that live for some seconds. Values are unique. After a missing or
-unknown answer the client continues under a new name."""
+unknown answer the client continues under a new name.
+
+With `merges`, some requests are merged pipelines. Their writes overlap, so each has a name of its
+own."""
 
 import collections
 import random
@@ -20,13 +23,21 @@ from check import deadlines, linear, witness
 from check.history import FAIL, OK, UNKNOWN, History
 from check.models import CONFLICT, MISSING, NOT_A_NUMBER
 
-from . import seeds
-from .client import Dropped, Hung, expect
+from . import merged, seeds
+from .client import Dropped, Hung, expect, results_of
 from .wait import until
 
 REFUSALS = {"NO_LEADER", "STORAGE_FULL", "RATE_LIMITED"}
 CALLS = {"fresh": 6, "set": 4, "get": 8, "cas": 3, "setnx": 1, "delete": 1, "bump": 3, "count": 2}
 CACHE_CALLS = {"cache/set": 1, "cache/get": 3}
+MERGED_FIELDS = {  # the writes of a merged pipeline, and the fields for their arguments
+    "set": ["value"],
+    "setnx": ["value"],
+    "delete": [],
+    "cas": ["old_value", "new_value"],
+    "bump": ["value"],
+}
+MERGED_SHARE = 0.1  # of a writer's requests
 TTLS = [0.5, 3, 8]  # seconds
 ENTRIES = 60  # the last ones that were set are read
 SLACK = 2.0  # seconds: changes of the leader add up while links are slow
@@ -56,7 +67,10 @@ class Caller(threading.Thread):
                     self._disconnect()
                     self._hop()
                     continue
-                self._call()
+                if self._merges_now():
+                    self._call_merged()
+                else:
+                    self._call()
                 time.sleep(READERS_PAUSE if self.only_reads else PAUSE)
         except Exception as error:  # whatever it is, the test must hear of it
             self.failure = error
@@ -130,13 +144,43 @@ class Caller(threading.Thread):
         try:
             answer = self._send(operation.call, operation.key, operation.arguments)
         except Dropped as dropped:
-            error = "hung" if isinstance(dropped, Hung) else "dropped"
-            History.end(operation, UNKNOWN, error=error)
-            self.connection = None
-            self.lives += 1
-            self._hop()
+            self._note_dropped([operation], dropped)
             return
         self._note(operation, answer)
+        self._heed_close(answer)
+
+    def _merges_now(self):
+        return self.group.merges and not self.only_reads and self.chance.random() < MERGED_SHARE
+
+    def _call_merged(self):
+        operations, calls = [], []
+        for _ in range(self.chance.randint(2, 4)):
+            while (choice := self._choose())[0] not in MERGED_FIELDS:
+                pass
+            call, key, arguments = choice
+            name = f"c{self.number}.{self.lives}.{self.turn}"
+            operations.append(self.group.history.begin(name, call, key, self.node.id, **arguments))
+            fields = dict(zip(MERGED_FIELDS[call], arguments.values()))
+            calls.append(merged.call(f"/{call}", key=key, **fields))
+        try:
+            whole = merged.attempt(self.connection, calls, self.turn, f"{self.number:016}")
+        except Dropped as dropped:
+            self._note_dropped(operations, dropped)
+            return
+        answers = results_of(whole) if whole.status == 200 else [whole] * len(calls)
+        for operation, answer in zip(operations, answers):
+            self._note(operation, answer)
+        self._heed_close(whole)
+
+    def _note_dropped(self, operations, dropped):
+        error = "hung" if isinstance(dropped, Hung) else "dropped"
+        for operation in operations:
+            History.end(operation, UNKNOWN, error=error)
+        self.connection = None
+        self.lives += 1
+        self._hop()
+
+    def _heed_close(self, answer):
         if answer.headers.get("Connection", "").lower() == "close":
             self._disconnect()
             self._hop()
@@ -164,12 +208,15 @@ class Caller(threading.Thread):
 
 class Workload:
     """count clients at each of the nodes, and one that only reads. Use it as a context manager:
-    leaving stops them. caches: they also use the cache."""
+    leaving stops them. caches: they also use the cache. merges: they also send merged pipelines,
+    which need level 12."""
 
     caller, record = Caller, "history.jsonl"
 
-    def __init__(self, cluster, nodes=None, count=2, timeout=15.0, hopping=False, caches=True):
-        self.cluster = cluster
+    def __init__(
+        self, cluster, nodes=None, count=2, timeout=15.0, hopping=False, caches=True, merges=False
+    ):
+        self.cluster, self.merges = cluster, merges
         self.nodes = nodes or cluster.nodes
         self.token = cluster.create_key("workload", cluster.number(self.nodes[0]))
         self.timeout = timeout
