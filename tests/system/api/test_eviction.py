@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from harness import metrics
+from harness import merged, metrics
 from harness.client import expect
 from harness.quotas import CACHE_ENTRY, expect_full, limit, use
 from harness.wait import until
@@ -39,6 +39,18 @@ def is_evictable(client, key):
 @pytest.fixture
 def small(make_cluster):
     return make_cluster(cache={"maxBytes": "64KiB"}).start()
+
+
+def test_each_call_of_a_merged_pipeline_evicts_as_it_would_alone(small):
+    names = [f"page/{number:02}" for number in range(50)]
+    with closing(small.tenant("tenant")) as client:
+        for name in names:
+            expect(put(client, name, PAGE), 200)
+        kept = keys(client)
+        assert 0 < len(kept) < len(names)
+        writes = [merged.call("/cache/set", key=name, value=PAGE, evict=True) for name in names]
+        merged.indexes(merged.merge(client, writes))
+        assert keys(client) == kept
 
 
 def test_touch_and_bump_keep_an_entry_evictable_and_other_writes_do_not(api):

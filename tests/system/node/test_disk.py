@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from harness import maps, seeds
+from harness import maps, merged, seeds
 from harness.backups import Backups
 from harness.client import expect
 from harness.wait import until
@@ -60,6 +60,22 @@ def test_writes_are_refused_before_the_disk_is_full_and_deleting_keys_makes_room
         until(lambda: client.delete(f"k{n:05d}").status == 200, f"row {n} is deleted")
     until(lambda: client.set("new", ROW).status == 200, "there is room", 60)
     assert disk.free() > NEARLY_FULL_MIB << 20
+    client.close()
+
+
+@pytest.mark.extra
+def test_a_merged_pipeline_is_refused_whole_if_any_call_grows(small):
+    cluster, _, disk = small
+    client = cluster.tenant("tenant")
+    expect(client.set("k", "v"), 200)
+    disk.fill(NEARLY_FULL_MIB)
+    until(lambda: client.set("more", ROW).status == 507, "writes are refused")
+    delete, [write] = merged.call("/delete", key="k"), merged.sets(["new"])
+    expect(merged.attempt(client, [delete, write]), 507, "STORAGE_FULL")
+    expect(client.get("k"), 200)
+    answers = merged.merge(client, [delete, merged.withdrawn(write)])
+    assert [answer.status for answer in answers] == [200, 409]
+    expect(client.get("k"), 404)
     client.close()
 
 

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from harness import http2, routes
+from harness import http2, merged, routes
 from harness.certificates import Authority
 from harness.client import BASE, expect
 from harness.metrics import growing_log
@@ -44,6 +44,16 @@ def test_every_write_of_root_and_of_aliases_is_audited():
             only_reads = row.path.startswith(("/admin/insight/", "/admin/limits/get"))
             audits_itself = row.path == "/admin/log"  # once for each connection: test_archive.py
             assert row.has("AUDITED") != (only_reads or audits_itself), row.path
+
+
+def test_each_call_of_a_merged_pipeline_has_its_line(node, shop):
+    """A call that is refused or withdrawn has none."""
+    wipes = [merged.call("/delete/prefix", prefix=prefix) for prefix in ("a", "b", "", "c")]
+    wipes[1] = merged.withdrawn(wipes[1])
+    answers, lines = audited(node, lambda: merged.merge(shop.owner, wipes))
+    assert [(one["call"], one["outcome"], int(one["index"])) for one in lines] == [
+        ("/delete/prefix", "ok", answers[place].index) for place in (0, 3)
+    ]
 
 
 def test_the_life_of_a_tenant(node):

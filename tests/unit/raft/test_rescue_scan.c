@@ -140,7 +140,7 @@ static bool scan_takes(struct rescue_scan *scan, uint64_t index, uint64_t term,
 
 Test(rescue_scan, a_point_among_fillers_needs_the_committed_end_of_them)
 {
-    const struct wal_entry_id proofs[] = {{13, 2}};
+    const struct wal_entry_id proofs[] = {{14, 2}};
     const struct rescue_scan start = {.base_index = 10,
                                       .limit_index = UINT64_MAX,
                                       .before = 12,
@@ -151,9 +151,10 @@ Test(rescue_scan, a_point_among_fillers_needs_the_committed_end_of_them)
     cr_assert_not(scan_takes(&scan, 12, 2, WAL_EMPTY));
     cr_assert(scan_takes(&scan, 13, 2, WAL_COMMAND));
 
-    scan = start; /* a deposed leader's entry is no proof, but the next leader's first one is */
+    scan = start; /* a deposed leader's entry is no proof, but an empty one that log-end names is */
     cr_assert_not(scan_takes(&scan, 11, 1, WAL_EMPTY));
     cr_assert_not(scan_takes(&scan, 12, 1, WAL_EMPTY));
     cr_assert_not(scan_takes(&scan, 13, 1, WAL_COMMAND));
-    cr_assert(scan_takes(&scan, 13, 2, WAL_EMPTY));
+    cr_assert_not(scan_takes(&scan, 13, 2, WAL_EMPTY));
+    cr_assert(scan_takes(&scan, 14, 2, WAL_EMPTY));
 }
