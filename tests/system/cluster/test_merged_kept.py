@@ -1,11 +1,15 @@
 """Merged pipelines on three nodes: a retry elsewhere, a snapshot, and the death of leaders."""
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from pathlib import Path
 
-from harness import merged
+from harness import merged, rescue, wal
+from harness.client import Dropped, expect
 from harness.idempotency import BUMP
 from harness.job_load import JobLoad
 from harness.snapshots import SMALL, outrun
+from harness.wait import until
 from harness.workload import Workload
 
 ADDS = [merged.call("/bump", **BUMP)] * 256
@@ -41,3 +45,29 @@ def test_the_history_is_linearizable_when_leaders_die(make_three):
             work.wait_progress()
     jobs.check()
     work.check()
+
+
+def test_a_rescue_ignores_the_pipeline_of_a_deposed_leader(make_three):
+    """Its history has the uncommitted entry, and after that the writes that took its indexes."""
+    three = make_three(raft={"electionTimeout": "5s"}, **rescue.HISTORY)
+    rescue.wait_history(three)
+    old = three.wait_leader()
+    others = three.followers(old)
+    with closing(old.root()) as root, ThreadPoolExecutor() as pool:
+        first = expect(root.set("first", ""), 200).index
+        three.wait_equal()
+        for node in others:
+            node.kill()
+        lost = pool.submit(merged.attempt, root, merged.sets(["lost"] * 256))
+        until(lambda: b"lost" in Path(wal.segments(old)[-1].path).read_bytes(), "it is in the log")
+        old.kill()
+        assert isinstance(lost.exception(), Dropped)
+    for node in others:
+        node.start(wait=False)
+    with closing(three.wait_leader(others).root()) as root:
+        point = merged.indexes(merged.merge(root, merged.sets(["kept", "later"]), 2))[1]
+    assert point < first + 256
+    old.start()
+    three.wait_equal()
+    with rescue.rescue_node(three, old.data, point) as past, closing(past.nodes[0].root()) as root:
+        assert root.iterate_all() == ["first", "kept"]
