@@ -65,7 +65,8 @@ def test_a_rescue_ignores_the_pipeline_of_a_deposed_leader(make_three):
     for node in others:
         node.start(wait=False)
     with closing(three.wait_leader(others).root()) as root:
-        point = merged.indexes(merged.merge(root, merged.sets(["kept", "later"]), 2))[1]
+        expect(root.set("kept", ""), 200)
+        point = expect(root.set("later", ""), 200).index
     assert point < first + 256
     old.start()
     three.wait_equal()
