@@ -67,6 +67,8 @@ def test_a_rescue_ignores_the_pipeline_of_a_deposed_leader(make_three):
     with closing(three.wait_leader(others).root()) as root:
         expect(root.set("kept", ""), 200)
         point = expect(root.set("later", ""), 200).index
+        # So that log-end names an index after the lost entry, and contradicts none of its fillers.
+        merged.merge(root, merged.sets(["later"] * 256), 2)
     assert point < first + 256
     old.start()
     three.wait_equal()
