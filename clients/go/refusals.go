@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// attemptsAtProxies is how often a call is tried at least, while proxies refuse it.
+const attemptsAtProxies = 3
+
 // refusalPatience is how long a refused request is repeated at least. Tests shorten it.
 var refusalPatience = time.Minute
 
@@ -64,7 +67,6 @@ func (c *Client) finalRefusal(tried tally) *Error {
 // mayBeStray reports whether to try again at once, because only one replica of a proxy may refuse
 // the call.
 func (c *Client) mayBeStray(tried tally, refusals int) bool {
-	const attemptsAtProxies = 3
 	refusal, count := tried.refusal()
 	return count == len(c.endpoints) && refusal.Code == ErrBadResponse && refusals < attemptsAtProxies && c.wasServed.Load()
 }

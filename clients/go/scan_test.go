@@ -17,6 +17,8 @@ var usualResponses = map[string]any{
 	`{"key":"q","items":[{"value":"{\"a\":[1]}","index":9,"id":"1-2-3","job":"1-2","attempt":1,"lease":30},
 	 {"value":"AA==","encoding":"base64","headers":{"a":"}"},"priority":-2,"order_key":"k","batch":"b",
 	  "suspect":true,"later":[null,{"a":1e3}],"lease":0.25}]} `: popped{},
+	`{"results":[{"status":200,"body":{"index":41},"replayed":true},{"status":204},
+	 {"status":429,"body":{"error_type":"RATE_LIMITED","message":"\"}"},"retry_after":1}]}`: pipelineResponse{},
 }
 
 // compareWithJSON decodes data as each type that has a scan.

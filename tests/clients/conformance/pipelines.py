@@ -14,12 +14,14 @@ BODY = re.compile(r'"body"\s*:\s*')
 def calls_of(pipeline):
     """The requests that the calls would be alone. A body keeps its bytes, which the node hashes."""
     text, end, calls = pipeline.body.decode(), 0, []
-    for item in pipeline.json["do"]:
+    for place, item in enumerate(pipeline.json["do"]):
         begin = end
         if "body" in item:
             begin = BODY.search(text, end).end()
             end = json.JSONDecoder().raw_decode(text, begin)[1]
         own = {header: item[field] for field, header in HEADERS.items() if field in item}
+        if pipeline.key:  # it is merged, and tests tell calls apart by their keys
+            own = {"idempotency-key": f"{pipeline.key}/{place}"}
         call = dataclasses.replace(
             pipeline,
             method="POST" if "body" in item else "GET",
@@ -27,6 +29,7 @@ def calls_of(pipeline):
             headers=pipeline.headers | own,
             body=text[begin:end].encode(),
             is_alone=False,
+            is_withdrawn=item.get("withdrawn", False),
         )
         calls.append(call)
     return calls
@@ -37,9 +40,12 @@ def with_calls(pipeline, calls):
     items = []
     for call in calls:
         item = {"call": call.target.removeprefix(BASE)}
-        item |= {
-            field: call.headers[name] for field, name in HEADERS.items() if name in call.headers
-        }
+        if pipeline.key:
+            item["withdrawn"] = call.is_withdrawn
+        else:
+            item |= {
+                field: call.headers[name] for field, name in HEADERS.items() if name in call.headers
+            }
         body = b',"body":' + call.body if call.body else b""
         items.append(json.dumps(item).encode()[:-1] + body + b"}")
     return dataclasses.replace(pipeline, body=b'{"do":[%s]}' % b",".join(items), calls=calls)

@@ -1,6 +1,8 @@
-"""Calls that pile up are batched, and each still succeeds or fails alone."""
+"""Calls that pile up are batched, and each still succeeds or fails alone. Merging is off here;
+clients/go/merge_test.go has its tests."""
 
 import asyncio
+import functools
 import json
 import threading
 import time
@@ -47,6 +49,11 @@ class Jam:
     def results(self, calls):
         self.is_over.set()
         return [call.result() for call in calls]
+
+
+@pytest.fixture
+def connect(connect, name):
+    return functools.partial(connect, merging=False) if name == "go" else connect
 
 
 @pytest.fixture

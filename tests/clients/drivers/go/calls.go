@@ -168,6 +168,9 @@ func (r request) connect() error {
 	if r.FollowLeader != nil {
 		options = append(options, insi.WithFollowLeader(*r.FollowLeader))
 	}
+	if r.Merging != nil {
+		options = append(options, insi.WithMerging(*r.Merging))
+	}
 	if r.Tracing != "" {
 		options = append(options, tracingOption(r.Tracing))
 	}

@@ -77,6 +77,7 @@ type arguments struct {
 	RetryDelay                                     *seconds `json:"retry_delay"`
 	FollowUp                                       bool     `json:"follow_up"`
 	FollowLeader                                   *bool    `json:"follow_leader"`
+	Merging                                        *bool
 	OrderKey                                       string   `json:"order_key"`
 	OrderByTopic                                   *bool    `json:"order_by_topic"`
 	MaxLeased                                      *int     `json:"max_leased"`
