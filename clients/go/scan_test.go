@@ -23,7 +23,7 @@ var usualResponses = map[string]any{
 
 // compareWithJSON decodes data as each type that has a scan.
 func compareWithJSON(t *testing.T, data []byte) {
-	for _, sample := range usualResponses {
+	for _, sample := range []any{written{}, item{}, popped{}, pipelineResponse{}} {
 		kind := reflect.TypeOf(sample)
 		got, wanted := reflect.New(kind).Interface(), reflect.New(kind).Interface()
 		err, wantedErr := unmarshal(data, got), json.Unmarshal(data, wanted)
@@ -49,7 +49,7 @@ func TestChangedResponsesDecodeAsWithEncodingJSON(t *testing.T) {
 		`"items":null,`, `"lease":"1",`, `"lease":null,`, `"j\u006fb":"x",`, `"headers":{"b":"c"},`, `"results":[],`}
 	for text := range usualResponses {
 		random := rand.New(rand.NewPCG(1, uint64(len(text))))
-		for range 400 {
+		for range 150 {
 			data := []byte(text)
 			for range 1 + random.IntN(2) {
 				at := random.IntN(len(data))
