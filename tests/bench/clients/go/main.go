@@ -24,7 +24,7 @@ import (
 func main() {
 	if len(os.Args) < 3 {
 		log.Fatal("usage: bench get|set|bare-get|bare-set|work COUNT N, bench holds COUNT N ORDERED, " +
-			"bench soak SECONDS N, or bench blob BYTES")
+			"bench soak SECONDS N, bench crowd COUNT N, bench deadlines SECONDS N MS, or bench blob BYTES")
 	}
 	count, parallel := must(strconv.ParseInt(os.Args[2], 10, 64)), 1
 	if len(os.Args) > 3 {
@@ -60,6 +60,13 @@ func main() {
 		transfer(ctx, db, count)
 	case mode == "soak":
 		fmt.Printf("{\"rounds\":%d}\n", soak(ctx, db, time.Duration(count)*time.Second, parallel))
+		return
+	case mode == "crowd":
+		fmt.Printf("%s\n", must(json.Marshal(crowd(ctx, db, count, parallel))))
+		return
+	case mode == "deadlines" && len(os.Args) > 4:
+		deadline := must(time.ParseDuration(os.Args[4] + "ms"))
+		fmt.Printf("%s\n", must(json.Marshal(deadlines(db, time.Duration(count)*time.Second, parallel, deadline))))
 		return
 	default:
 		log.Fatalf("unknown mode %q", mode)
@@ -143,6 +150,59 @@ func soak(ctx context.Context, db *insi.Client, length time.Duration, parallel i
 		}
 	})
 	return rounds.Load()
+}
+
+// crowd returns the index of each key that it has set.
+func crowd(ctx context.Context, db *insi.Client, count int64, parallel int) map[string]uint64 {
+	must(db.Delete(ctx, "crowd")) // the response shows the cluster's level
+	var mu sync.Mutex
+	var begun atomic.Int64
+	indexes, jobs := map[string]uint64{}, db.Queue("crowd")
+	repeat(count, parallel, func() {
+		key := fmt.Sprint("crowd/", begun.Add(1))
+		index := must(db.Set(ctx, key, nil))
+		must(jobs.Push(ctx, nil))
+		mu.Lock()
+		defer mu.Unlock()
+		indexes[key] = index
+	})
+	return indexes
+}
+
+type outcomes struct {
+	Calls   int            `json:"calls"`
+	Failed  int            `json:"failed"`
+	Written map[string]int `json:"written"`
+}
+
+// deadlines makes the same number of calls however they fare: a caller that is late catches up.
+func deadlines(db *insi.Client, length time.Duration, parallel int, deadline time.Duration) outcomes {
+	const interval = 500 * time.Millisecond
+	must(db.Delete(context.Background(), "deadlines"))
+	var mu sync.Mutex
+	var callers atomic.Int64
+	all, began := outcomes{Written: map[string]int{}}, time.Now()
+	repeat(int64(parallel), parallel, func() {
+		caller := callers.Add(1) - 1
+		key, limit := fmt.Sprint("deadlines/", caller), deadline
+		if caller%4 == 0 {
+			limit = time.Hour
+		}
+		for number := range int(length / interval) {
+			time.Sleep(time.Until(began.Add(time.Duration(number) * interval)))
+			ctx, cancel := context.WithTimeout(context.Background(), limit)
+			_, err := db.Set(ctx, key, strconv.AppendInt(nil, int64(number), 10))
+			cancel()
+			mu.Lock()
+			if all.Calls++; err != nil {
+				all.Failed++
+			} else {
+				all.Written[key] = number
+			}
+			mu.Unlock()
+		}
+	})
+	return all
 }
 
 func transfer(ctx context.Context, db *insi.Client, size int64) {

@@ -1,10 +1,11 @@
 // Peers puts the same load on INSI, etcd, NATS or Redis, each through its own Go library.
 //
-//	peers insi|insi-fixed|etcd|nats|redis get|set|large|jobs SECONDS CALLERS ENDPOINT...
+//	peers insi|insi-fixed|etcd|nats|redis get|set|large|jobs|cache|add SECONDS CALLERS ENDPOINT...
 //
-// It prints the rate, and its own microseconds of processor time for each call.
+// It prints the rate, its own microseconds of processor time for each call, and the number of all calls.
 // Each caller waits for the result of a call before the next. For jobs it pushes one, and waits
-// until a worker's ack is confirmed. The mode large sets values of 100 KB.
+// until a worker's ack is confirmed. The mode large sets values of 100 KB. Only INSI has the modes
+// cache and add, which set cache entries and add to counters.
 // With insi-fixed, the client does not follow the leader. Programs with the same file in
 // BENCH_LOCK connect at the same time, and then measure in turn.
 package main
@@ -35,6 +36,9 @@ var ctx = context.Background()
 type system struct {
 	get func(key string) ([]byte, error)
 	set func(key string, value []byte) error
+	// These two are nil except for INSI.
+	cacheSet func(key string, value []byte) error
+	add      func(key string) error
 	// work starts a worker, which calls done after each ack. It is nil for a system without jobs.
 	work func(concurrency int, done func(value []byte)) (push func(value []byte) error)
 }
@@ -48,7 +52,7 @@ func main() {
 		"redis":      connectRedis,
 	}
 	if len(os.Args) < 6 || connect[os.Args[1]] == nil {
-		log.Fatal("usage: peers insi|insi-fixed|etcd|nats|redis get|set|large|jobs SECONDS CALLERS ENDPOINT...")
+		log.Fatal("usage: peers insi|insi-fixed|etcd|nats|redis get|set|large|jobs|cache|add SECONDS CALLERS ENDPOINT...")
 	}
 	length, callers := must(time.ParseDuration(os.Args[3]+"s")), must(strconv.Atoi(os.Args[4]))
 	connected := connect[os.Args[1]](os.Args[5:])
@@ -56,10 +60,11 @@ func main() {
 		check(syscall.Flock(must(syscall.Open(path, syscall.O_CREAT, 0o600)), syscall.LOCK_EX))
 	}
 	call := connected.prepare(os.Args[2], callers)
-	repeat(warmUp, callers, call)
+	unmeasured := repeat(warmUp, callers, call)
 	began, used := time.Now(), processorTime()
 	count := float64(repeat(length, callers, call))
-	fmt.Printf("{\"rate\":%f,\"cpu\":%f}\n", count/time.Since(began).Seconds(), 1e6*(processorTime()-used).Seconds()/count)
+	fmt.Printf("{\"rate\":%f,\"cpu\":%f,\"calls\":%.0f}\n", count/time.Since(began).Seconds(),
+		1e6*(processorTime()-used).Seconds()/count, float64(unmeasured)+count)
 }
 
 // prepare returns what a caller does for the call of a number.
@@ -75,6 +80,10 @@ func (s system) prepare(mode string, callers int) func(caller int, number int64)
 		fallthrough
 	case mode == "set":
 		return func(_ int, number int64) { check(s.set(keys[number%keyCount], value)) }
+	case mode == "cache" && s.cacheSet != nil:
+		return func(_ int, number int64) { check(s.cacheSet(keys[number%keyCount], value)) }
+	case mode == "add" && s.add != nil:
+		return func(_ int, number int64) { check(s.add(keys[number%keyCount])) }
 	case mode == "get":
 		together(50, func(first int) {
 			for i := first; i < keyCount; i += 50 {

@@ -41,6 +41,11 @@ func connectINSI(endpoints []string, followLeader bool) system {
 			return entry.Value, err
 		},
 		set: func(key string, value []byte) error { _, err := db.Set(ctx, key, value); return err },
+		cacheSet: func(key string, value []byte) error {
+			_, err := db.Cache().Set(ctx, key, value, time.Hour)
+			return err
+		},
+		add: func(key string) error { _, err := db.Counter(key).Add(ctx, 1); return err },
 		work: func(concurrency int, done func([]byte)) func([]byte) error {
 			queue := db.Queue("jobs", insi.WithLease(30*time.Second))
 			go func() {
