@@ -108,7 +108,11 @@ def test_a_step_that_blocks_its_worker_for_longer_than_the_lease_runs_once(db, a
 @pytest.mark.expiry
 @pytest.mark.parametrize(
     ("late", "other"),
-    [("step", "postpones"), pytest.param("step", "steps", marks=pytest.mark.long), ("ack", "steps")],
+    [
+        ("step", "postpones"),
+        pytest.param("step", "steps", marks=pytest.mark.long),
+        ("ack", "steps"),
+    ],
 )
 def test_late_work_is_dropped_once_another_worker_has_had_the_job(db, api, proxy, late, other):
     """Either way, the next attempt has the number of the very next one."""
