@@ -12,6 +12,8 @@
 #include "base/error.h"
 #include "base/hash.h"
 
+#define AUTHORITY_CA_DAYS 3650
+#define AUTHORITY_NODE_DAYS 365
 #define AUTHORITY_SERIAL_BITS 127
 #define AUTHORITY_TAG_BYTES 4 /* of a certificate's serial number, in its subject */
 
@@ -159,6 +161,8 @@ char *authority_sign(const struct authority *authority, EVP_PKEY *key, const str
     CHECK(X509_add1_ext_i2d(certificate, NID_subject_alt_name, all, 0, X509V3_ADD_DEFAULT) == 1);
     GENERAL_NAMES_free(all);
     X509 *issuer = authority->certificate;
+    if (ASN1_TIME_compare(X509_get0_notAfter(issuer), X509_get0_notAfter(certificate)) < 0)
+        CHECK(X509_set1_notAfter(certificate, X509_get0_notAfter(issuer)) == 1);
     authority_extend(certificate, issuer, NID_basic_constraints, "critical,CA:FALSE");
     authority_extend(certificate, issuer, NID_key_usage, "critical,digitalSignature");
     authority_extend(certificate, issuer, NID_ext_key_usage, "serverAuth,clientAuth");

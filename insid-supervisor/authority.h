@@ -11,9 +11,6 @@
 
 #include "insid-supervisor/host_list.h"
 
-#define AUTHORITY_CA_DAYS 3650
-#define AUTHORITY_NODE_DAYS 365
-
 struct authority {
     X509 *certificate;
     EVP_PKEY *key;
@@ -25,7 +22,8 @@ void authority_new(struct authority *authority);
 int authority_load(struct authority *authority, const char *certificate_path, const char *key_path);
 void authority_fini(struct authority *authority);
 
-/* Returns a certificate of this key, for the host and the other names. */
+/* Returns a certificate of this key, for the host and the other names. It lasts a year, but never
+ * longer than the CA, because InsiCertificateExpires does not see the CA's date. */
 char *authority_sign(const struct authority *authority, EVP_PKEY *key, const struct host_item *host,
                      const struct host_list *names);
 

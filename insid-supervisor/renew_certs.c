@@ -324,7 +324,8 @@ static void renew_certs_print_added(const struct renew_certs *renewal)
     for (unsigned i = 0; i < renewal->added_count; i++) {
         const struct config_machine machine =
             cluster_folder_machine(&renewal->lists, renewal->added[i].index, renewal->added[i].id);
-        printf("%s/%s: created for %s\n", renewal->folder, machine.host, machine.id);
+        printf("%s/%s: created for %s, with the settings of %s\n", renewal->folder, machine.host,
+               machine.id, renewal->known.items[0].text);
         cluster_folder_note_admin(&machine);
     }
     printf("Install each new folder as /etc/insi on its machine, before the package. Copy\n"
@@ -343,8 +344,8 @@ static void renew_certs_print_added(const struct renew_certs *renewal)
 static void renew_certs_print_steps(const struct renew_certs *renewal)
 {
     for (unsigned i = 0; i < renewal->known.count; i++)
-        printf("%s/%s/" CLUSTER_FOLDER_CERT ": renewed for %d days\n", renewal->folder,
-               renewal->known.items[i].text, AUTHORITY_NODE_DAYS);
+        printf("%s/%s/" CLUSTER_FOLDER_CERT ": renewed\n", renewal->folder,
+               renewal->known.items[i].text);
     printf("Copy each file to /etc/insi/ on its machine, and run there: sudo insid ctl reload\n");
     if (renewal->added_count > 0)
         renew_certs_print_added(renewal);

@@ -370,6 +370,7 @@ def test_the_end_of_the_ca_is_reported():
         subprocess.run([*sign, "-out", "db0/ca.crt"], cwd="prod", check=True)
         shutil.copy("prod/db0/ca.crt", "prod")
         assert message in renew(status=status)
+        assert days("prod/db0/server.crt") == [-1, 100]  # the alert sees only this date
 
 
 @pytest.mark.long
