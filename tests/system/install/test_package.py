@@ -189,6 +189,20 @@ def test_the_archiver_s_folder_never_starts_a_node(prepared):
 
 
 @pytest.mark.timeout(600)
+def test_a_node_whose_key_is_elsewhere_is_not_taken_for_the_archiver(prepared):
+    prepared.run("mv prod/archiver /etc/insi && mv prod/db1 /srv/tls && chmod a+r /srv/tls/*")
+    prepared.write(CONFIG, prepared.read(CONFIG).replace("/etc/insi/", "/srv/tls/"))
+    printed = prepared.run("echo NODE=node1 >/etc/default/insi && dpkg -i insi_*.deb")
+    assert "node1 was not started" in printed and starts_at_boot(prepared) == 2
+
+
+@pytest.mark.timeout(600)
+def test_a_file_that_cannot_change_its_owner_does_not_fail_the_installation(prepared):
+    prepared.run("mv prod/db1 /etc/insi && mount --bind -o ro prod/ca.crt /etc/insi/ca.crt")
+    assert "node1 was not started" in prepared.run("dpkg -i insi_*.deb")
+
+
+@pytest.mark.timeout(600)
 def test_the_tarball_takes_a_folder_and_refuses_that_of_another_host(prepared):
     setup = "/opt/insi/libexec/insi/setup"
     refused = prepared.try_run(f"cp -r prod/db0 /etc/insi && {setup}")
