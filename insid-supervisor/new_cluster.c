@@ -109,7 +109,7 @@ static void new_cluster_print_steps(const struct new_cluster *cluster, const cha
            "\n"
            "  sudo mv -T %s /etc/insi &&\n"
            "  sudo apt install ./insi_*.deb &&\n"
-           "  sudo systemctl start insi\n"
+           "  sudo systemctl enable --now insi\n"
            "\n"
            "Then wait for the cluster: sudo insic ready --wait 1h\n"
            "Clients need " CLUSTER_FOLDER_CA ". For the archive and the alerts, continue with\n"

@@ -20,6 +20,7 @@ NODES = ["db0", "db1", "db2"]
 ADDRESSES = {name: f"10.0.0.{n}" for n, name in enumerate([*NODES, "db3", "ops", "desk"], 1)}
 SYSTEMCTL = r"""#!/bin/sh
 mkdir -p /run/prometheus # its init script forgets that at a restart
+[ "$*" != 'enable --now insi' ] || { update-rc.d insi enable && exec /etc/init.d/insi start; }
 [ "$*" = 'enable --now insi-archive' ] || exec "/etc/init.d/$2" "$1"
 unit=/usr/lib/systemd/system/insi-archive.service
 eval "$(sed -n 's/^Environment=//p' $unit)"
@@ -246,22 +247,30 @@ def test_a_wrong_folder_is_reported_and_costs_nothing(site):
         assert run.returncode != 0 and site.run(name, "sudo ls /var/lib/insi") == ""
         return run.stderr
 
+    def correct(name, node):
+        site.paste("desk", blocks("Start the nodes", PAGE)[0], name)
+        site.run(name, f"sudo rm -r /etc/insi; sudo mv {name}.internal /etc/insi")
+        assert f"{node} was not started" in site.run(name, "sudo /usr/libexec/insi/setup")
+        site.start(name)
+        site.run(name, "ls /etc/rc2.d/S*insi")  # it starts at a boot
+
     # The operator pastes the commands of db0 at db1. No cluster of its own may start there.
     site.paste("desk", blocks("Start the nodes", PAGE)[0], "db1")
     with pytest.raises(AssertionError, match="cannot stat"):
         site.paste("db1", blocks("Start the nodes", PAGE)[1])
     assert site.try_run("db1", "command -v insid").returncode != 0
 
-    # db2 gets the same folder as db1, and then its own, as the page says.
-    for name in "db0", "db1":
-        site.install(name, name)
-        site.start(name)
+    # db0 gets the archiver's folder, and db2 the same one as db1. Then each gets its own.
+    site.run("desk", "scp -r prod/archiver insi_*.deb db0.internal:")
+    steps = "sudo mv -T archiver /etc/insi && sudo apt install ./insi_*.deb"
+    assert "/etc/insi is for the archiver" in site.run("db0", steps)
+    assert "server.crt" in refusal("db0")
+    correct("db0", "node0")
+    site.install("db1", "db1")
+    site.start("db1")
     wrong = "node1 belongs on db1.internal, but this machine is db2.internal"
     assert wrong in site.install("db2", "db1") and wrong in refusal("db2")
-    site.paste("desk", blocks("Start the nodes", PAGE)[0], "db2")
-    site.run("db2", "sudo rm -r /etc/insi; sudo mv db2.internal /etc/insi")
-    assert "node2 was not started" in site.run("db2", "sudo /usr/libexec/insi/setup")
-    site.start("db2")
+    correct("db2", "node2")
     site.wait_voters(3)
     site.run("db0", "sudo insic --root set greeting hello")
 
