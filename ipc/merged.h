@@ -20,12 +20,12 @@
 #define MERGED_CALLS 256 /* maximum calls; a place is one byte */
 
 /* The number of fillers that belong before this encoded entry (entry.h). 0 for any other entry. */
-uint32_t merged_fillers(struct slice entry);
+uint32_t merged_fillers(struct slice bytes);
 
 /* Cuts an encoded entry that has this index to its calls below the index `before`, which is at most
  * its own. The new entry replaces the content of out, and belongs at before - 1, in place of a
  * filler. False: the entry has no such calls. */
-bool merged_cut(struct buf *out, struct slice entry, uint64_t index, uint64_t before);
+bool merged_cut(struct buf *out, struct slice bytes, uint64_t index, uint64_t before);
 
 /* ---- results ---- */
 
