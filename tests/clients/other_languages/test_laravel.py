@@ -103,16 +103,22 @@ def test_a_job_that_outlasts_retry_after_runs_twice_and_writes_once(short_lease,
     assert "ran longer than retry_after" in (shop.folder / "slow.log").read_text()
 
 
-@pytest.mark.parametrize("fault", ["no answer", "timeout"])
+@pytest.mark.parametrize("fault", ["no answer", "timeout", "refused retry"])
 def test_a_job_whose_ack_has_committed_unseen_does_not_fail(database, shop, fault):
     """queue:retry would repeat its writes."""
+    refusals = []
 
     class Proxy(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
             body = self.rfile.read(int(self.headers["Content-Length"]))
             reply = shop.api.call("POST", self.path, body, {}, base="")
             status, body = reply.status, reply.body
-            if (self.path, status) == ("/db/api/v1/transaction", 200):
+            if refusals:
+                status, body = refusals.pop()
+            elif (self.path, status) == ("/db/api/v1/transaction", 200):
+                if fault == "refused retry":
+                    status = 504
+                    refusals.append((507, b'{"error_type":"STORAGE_FULL"}'))
                 status, body = (500, b"") if fault == "no answer" else (status, body)
                 if fault == "timeout":
                     worker.send_signal(signal.SIGALRM)
@@ -126,7 +132,7 @@ def test_a_job_whose_ack_has_committed_unseen_does_not_fail(database, shop, faul
         threading.Thread(target=proxy.serve_forever, daemon=True).start()
         shop.env["INSI_ENDPOINT"] = f"http://127.0.0.1:{proxy.server_port}"
         worker = shop.start(f"exec {shop.work_command()} --stop-when-empty")
-        assert worker.wait(60) == (0 if fault == "no answer" else -signal.SIGKILL)
+        assert worker.wait(60) == (-signal.SIGKILL if fault == "timeout" else 0)
         proxy.shutdown()
     assert (shop.words("acked"), shop.words("failed")) == (["ok"], [])
     assert not shop.sql("SELECT exception FROM failed_jobs")
@@ -163,6 +169,18 @@ def test_a_second_connection_has_its_own_lease(database, shop):
     assert worker.wait(60) == 0
     assert shop.words("acked") == ["wait"]
     assert shop.sql("SELECT connection, queue FROM failed_jobs") == [("slow", "long")]
+
+
+def test_a_write_with_the_ack_never_goes_to_the_scope_of_another_key(
+    database, shop, shared_cluster
+):
+    other = "['driver' => 'insi', 'endpoint' => env('INSI_ENDPOINT'), 'key' => '%s']"
+    other %= shared_cluster.create_key("laravel-other")
+    shop.edit("config/queue.php", "'sync' =>", f"'other' => {other}, 'sync' =>")
+    shop.evaluate("Scripted::dispatch(['ok'], tries: 1)->onConnection('other');")
+    shop.run("php artisan queue:work other --stop-when-empty --sleep=0")
+    [(exception,)] = shop.sql("SELECT exception FROM failed_jobs")
+    assert "withAck needs the endpoint and key of the job's connection" in exception
 
 
 def test_a_chain_may_print_and_links_to_the_public_address(working):
