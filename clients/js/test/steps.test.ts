@@ -91,6 +91,18 @@ test("the ack of a popped job is refused while one of its steps runs", async () 
   expect((await queue.item(id))?.state).toBe("leased");
 });
 
+test("a step that has seen the loss is not recorded", async () => {
+  const { db, queue, stepsOf } = await pushed();
+  const job = (await queue.pop()) as Job;
+  const step = job.step("import", async (tx) => {
+    await job.extend(0.05); // The cluster takes a late step while nobody else has the job.
+    await vi.waitUntil(() => job.lost.aborted, 60_000);
+    tx.set("half", "done");
+  });
+  await expect(step).rejects.toThrow("a step returned after the loss");
+  expect([await stepsOf(), await db.get("half")]).toEqual([undefined, undefined]);
+});
+
 test("a step that swallows the refusal of an inner one is not recorded", async () => {
   const { item, steps } = await workOnce((job) =>
     job.step("all", async () => {

@@ -218,6 +218,18 @@ def test_a_finished_step_waits_for_space(db, api, three, driver):
     assert reading.counter(api, "effects") == 1
 
 
+def test_a_conflict_of_a_step_s_own_call_fails_it_also_in_a_repeated_commit(db, api, proxy):
+    """Only a conflict of the step's entry shows that an earlier copy has committed."""
+    db("set", key="taken", value="1")
+    jobs, job = begin(db)
+    run = Player(jobs).next()
+    proxy.on(has("/queue/step"), FULL)
+    run.fail_step("a", calls=[*EFFECT, {"op": "create", "key": "taken", "value": "2"}])
+    assert "conflict" in run.ask.error["type"].lower() and len(proxy.seen(has("/queue/step"))) == 2
+    run.reraise()
+    assert not steps_of(wait_dead(api, job))
+
+
 @pytest.mark.parametrize("end", ["stop", pytest.param("timeout", marks=pytest.mark.long)])
 @pytest.mark.extra
 def test_a_stop_or_the_timeout_ends_the_wait_for_space(db, api, proxy, end):

@@ -320,6 +320,19 @@ def test_a_further_host_gets_a_folder_and_a_node_and_edited_lines_stay():
     assert {Path(name).name for name in changed(before)} == {"server.crt"}
 
 
+def test_a_further_host_gets_both_cas_of_a_replacement_and_all_secrets_stay_private():
+    create(["db0", "db1"])
+    create(["other"], folder="next")
+    both = files()["ca.crt"] + files("next")["ca.crt"]
+    for path in Path("prod").glob("*/ca.crt"):
+        path.write_bytes(both)
+    renew("--hosts", "db2")
+    assert files()["db2/ca.crt"] == both
+    for name in files():
+        is_secret = name.endswith((".key", "cluster.yaml"))
+        assert Path("prod", name).stat().st_mode & 0o777 == (0o600 if is_secret else 0o644)
+
+
 def test_a_moved_node_keeps_its_id_and_a_removed_one_s_is_not_used_again():
     create(["db0", "db1", "db2"])
     paths = list(Path("prod").glob("*/cluster.yaml"))
