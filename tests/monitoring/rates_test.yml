@@ -147,6 +147,23 @@ tests:
         values: 10x30
       - series: 'insi_queue_rate_per_seconds{instance="a",scope="s",queue="sleeps"}'
         values: 60x30
+      - series: 'insi_queue_failed_total{instance="a",scope="s",queue="sleeps"}'
+        values: 3x30
+      # Each job of the backlog fails, and then has a long backoff.
+      - series: 'insi_queue_items{instance="a",scope="s",queue="fails",state="ready"}'
+        values: 1000-50x20 0x9
+      - series: 'insi_queue_items{instance="a",scope="s",queue="fails",state="delayed"}'
+        values: 0+50x20 1000x9
+      - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="fails"}'
+        values: 15x30
+      - series: 'insi_queue_completed_total{instance="a",scope="s",queue="fails"}'
+        values: 7x30
+      - series: 'insi_queue_rate_limit{instance="a",scope="s",queue="fails"}'
+        values: 10x30
+      - series: 'insi_queue_rate_per_seconds{instance="a",scope="s",queue="fails"}'
+        values: 60x30
+      - series: 'insi_queue_failed_total{instance="a",scope="s",queue="fails"}'
+        values: 0+50x20 1000x9
       # Jobs are postponed for ten minutes, so the first hundred take every turn.
       - series: 'insi_queue_items{instance="a",scope="s",queue="returns",state="ready"}'
         values: 1000 950 900x28
@@ -177,5 +194,6 @@ tests:
       - expr: count by (queue) (count_over_time(ALERTS{alertstate="firing"}[150m]))
         eval_time: 150m
         exp_samples:
+          - {labels: '{queue="fails"}', value: 1}
           - {labels: '{queue="returns"}', value: 1}
           - {labels: '{queue="scheduled"}', value: 1}
