@@ -61,12 +61,14 @@ class Shipper(Load):
 
 
 def check_points(archive, seen, insid_at, chance, count):
-    """Opens the first, the last and `count` other recorded points of each range."""
+    """Opens the first recorded point of each range, each worker's last one, and `count` others."""
     ranges, _ = archive.verify()
     points = set()
     for first, last in ranges:
         inside = sorted({index for _, index, _ in seen if first <= index + 1 <= last})
-        points.update(inside[:1], inside[-1:], chance.sample(inside, min(count, len(inside))))
+        # Workers apply at their own pace, so a point may have the hash of only one.
+        lasts = {worker: index for worker, index, _ in sorted(seen) if first <= index + 1 <= last}
+        points.update(inside[:1], lasts.values(), chance.sample(inside, min(count, len(inside))))
     assert points, ranges
     for point in sorted(points):
         found = states.rescued_hashes(archive.cluster, archive.folder, point, insid_at(point))
