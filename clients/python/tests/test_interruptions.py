@@ -50,8 +50,10 @@ def interrupt(call, point, handler, within):
     Returns the name of the interrupted function, or None if the call has fewer points.
     """
 
-    def profile(frame, event, _):
+    def profile(frame, event, function):
         nonlocal place
+        if event == "c_return" and function.__name__ == "__enter__":
+            return  # Python 3.15 reports this return, but runs no handler before the block
         code = frame.f_code
         counts = code.co_filename.startswith(within) and code.co_name != "<genexpr>"
         if event in ("call", "c_return") and counts and next(points) == point:
