@@ -126,6 +126,8 @@ def test_a_mistake_is_undone_beside_the_node_of_a_package(machine, tmp_path):
 @pytest.fixture(scope="module")
 def built(tmp_path_factory):
     """The package, the same as a newer one, and the tarball."""
+    if binaries.sanitized():
+        pytest.skip("the static launcher of the tarball cannot have sanitizers")
     folder = tmp_path_factory.mktemp("built")
     make("deb", f"DEB={folder}")
     make("tarball", f"TARBALL={folder}")
