@@ -116,11 +116,12 @@ def test_a_job_whose_ack_has_committed_unseen_does_not_fail(database, shop, faul
             if refusals:
                 status, body = refusals.pop()
             elif (self.path, status) == ("/db/api/v1/transaction", 200):
-                if fault == "refused retry":
+                if fault == "no answer":
+                    status, body = 500, b""
+                elif fault == "refused retry":
                     status = 504
                     refusals.append((507, b'{"error_type":"STORAGE_FULL"}'))
-                status, body = (500, b"") if fault == "no answer" else (status, body)
-                if fault == "timeout":
+                else:
                     worker.send_signal(signal.SIGALRM)
             self.send_response(status)
             self.send_header("Content-Length", len(body))

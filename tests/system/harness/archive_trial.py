@@ -65,10 +65,11 @@ def check_points(archive, seen, insid_at, chance, count):
     ranges, _ = archive.verify()
     points = set()
     for first, last in ranges:
-        inside = sorted({index for _, index, _ in seen if first <= index + 1 <= last})
+        recorded = sorted((name, index) for name, index, _ in seen if first <= index + 1 <= last)
+        inside = sorted({index for _, index in recorded})
         # Workers apply at their own pace, so a point may have the hash of only one.
-        lasts = {worker: index for worker, index, _ in sorted(seen) if first <= index + 1 <= last}
-        points.update(inside[:1], lasts.values(), chance.sample(inside, min(count, len(inside))))
+        lasts = dict(recorded).values()
+        points.update(inside[:1], lasts, chance.sample(inside, min(count, len(inside))))
     assert points, ranges
     for point in sorted(points):
         found = states.rescued_hashes(archive.cluster, archive.folder, point, insid_at(point))
