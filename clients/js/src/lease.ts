@@ -4,6 +4,9 @@ import { isVerdict } from "./failures.js";
 import { backoff, now, onAbort, sleep, unlessAborted } from "./time.js";
 import { post, type Transport } from "./transport.js";
 
+/** The server's limit, in seconds. */
+const LONGEST_TTL = 24 * 3600;
+
 export interface Terms {
   /** The call that renews the lease for `ttl` seconds. */
   path: string;
@@ -19,9 +22,10 @@ export interface Terms {
  */
 export class Lease {
   readonly #transport: Transport;
-  readonly #terms: Terms;
+  #terms: Terms;
   readonly #lost = new AbortController();
   readonly #unlink: (() => void) | undefined;
+  #renewedAt: number;
   #end: number;
   #isActive = true;
   #isKept = false;
@@ -40,6 +44,7 @@ export class Lease {
   constructor(transport: Transport, terms: Terms, end: number) {
     this.#transport = transport;
     this.#terms = terms;
+    this.#renewedAt = end - terms.ttl;
     this.#end = end;
     this.#unlink = onAbort(transport.closed, () => this.lose(transport.closed.reason));
   }
@@ -65,6 +70,19 @@ export class Lease {
   /** Whether too little time is certain for a renewal in the background, as after a long wait. */
   get isStale(): boolean {
     return this.#end - now() < this.ttl / 3;
+  }
+
+  /**
+   * If the time has run out, a length that would have lasted until now. Otherwise 0. It is twice
+   * the time without a renewal, because a stall may begin just before one is due.
+   */
+  get neededTtl(): number {
+    return now() < this.#end ? 0 : Math.min(Math.ceil(2 * (now() - this.#renewedAt)), LONGEST_TTL);
+  }
+
+  /** Takes effect with the next renewal. */
+  changeTerms(terms: Terms): void {
+    this.#terms = terms;
   }
 
   /** Renews a lease that is not yet watched, or loses it. `persist` may repeat a renewal. */
@@ -182,6 +200,7 @@ export class Lease {
       const sentAt = now();
       this.#extensions?.forgetEnded();
       await call(sentAt);
+      this.#renewedAt = sentAt;
       this.#end = sentAt + Math.min(ttl, this.#extensions?.shortest ?? ttl);
     };
     return (this.#lastMove = this.#lastMove?.then(move, move) ?? move());

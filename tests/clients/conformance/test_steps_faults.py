@@ -135,6 +135,7 @@ def test_late_work_is_dropped_once_another_worker_has_had_the_job(db, api, proxy
     expect(api.post("/queue/nack", lease | {"counts": other == "steps"}), 200)
     run = player.next()
     assert run.attempt == 2
+    assert not proxy.seen(has("/queue/extend")), "without a stall, the lease keeps its length"
     run.step("late")
     run.end()
     wait_completed(api)
