@@ -35,6 +35,11 @@ final class Scripted implements ShouldQueue
     public function handle(Insi $insi): void
     {
         $step = $this->steps[$this->attempts() - 1] ?? end($this->steps);
+        if ($step === 'own-client') {
+            $insi = new Insi(env('INSI_ENDPOINT'), env('INSI_API_KEY'));
+        } elseif ($step === 'delete-first') {
+            $this->delete();
+        }
         $insi->call('/append', ['key' => 'shop:ran', 'value' => "$step "]);
         $insi->withAck('/append', ['key' => 'shop:acked', 'value' => "$step "]);
         while ($step === 'spin') {
@@ -53,7 +58,7 @@ final class Scripted implements ShouldQueue
             'print' => print('working'),
             'link' => BillOrder::dispatch(url('/orders')),
             'push' => BillOrder::dispatch('next'),
-            'ok', 'wait' => null,
+            'ok', 'wait', 'own-client', 'delete-first' => null,
         };
         $insi->withAck('/append', ['key' => 'shop:late', 'value' => "$step "]);
     }

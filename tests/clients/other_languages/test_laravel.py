@@ -179,9 +179,17 @@ def test_a_write_with_the_ack_never_goes_to_the_scope_of_another_key(
     other %= shared_cluster.create_key("laravel-other")
     shop.edit("config/queue.php", "'sync' =>", f"'other' => {other}, 'sync' =>")
     shop.evaluate("Scripted::dispatch(['ok'], tries: 1)->onConnection('other');")
+    shop.evaluate("Scripted::dispatch(['delete-first'], tries: 1)->onConnection('other');")
     shop.run("php artisan queue:work other --stop-when-empty --sleep=0")
     [(exception,)] = shop.sql("SELECT exception FROM failed_jobs")
     assert "withAck needs the endpoint and key of the job's connection" in exception
+    assert shop.words("acked") == ["delete-first"], "after the ack, it writes at once"
+
+
+def test_any_client_with_the_connections_key_writes_with_the_ack(working):
+    working.evaluate("Scripted::dispatch(['own-client'], tries: 1);")
+    working.wait_drained()
+    assert (working.words("acked"), working.words("failed")) == (["own-client"], [])
 
 
 def test_a_chain_may_print_and_links_to_the_public_address(working):
