@@ -149,11 +149,11 @@ tests:
         values: 60x30
       - series: 'insi_queue_failed_total{instance="a",scope="s",queue="sleeps"}'
         values: 3x30
-      # Each job of the backlog fails, and then has a long backoff.
+      # Each job of the backlog fails, and then has a long backoff. A few more are scheduled.
       - series: 'insi_queue_items{instance="a",scope="s",queue="fails",state="ready"}'
         values: 1000-50x20 0x9
       - series: 'insi_queue_items{instance="a",scope="s",queue="fails",state="delayed"}'
-        values: 0+50x20 1000x9
+        values: 0+55x20 1100x9
       - series: 'insi_queue_resumes_in_seconds{instance="a",scope="s",queue="fails"}'
         values: 15x30
       - series: 'insi_queue_completed_total{instance="a",scope="s",queue="fails"}'
