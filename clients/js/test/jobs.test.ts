@@ -174,6 +174,29 @@ test.each([
   expect([written.text, attempts]).toEqual(["run 2", expected]);
 });
 
+test("after a stall, the longer lease outlasts the handler's extend, but not its run", async () => {
+  const [db, key] = [client(), "stalled"];
+  const queue = db.queue(key, { lease: 600 });
+  const id = (await queue.push("x")) ?? "";
+  const stop = new AbortController();
+  const leases: number[] = [];
+  async function handler(job: Job): Promise<void> {
+    await job.extend(700);
+    leases.push(Math.round(((await queue.item(id))?.due ?? 0) / 100));
+    if (leases.length === 1) {
+      await db.call("/queue/extend", { key, id: job.attemptId, lease: 0.001 });
+      const other = await db.call("/queue/pop", { key, lease: 600, wait: 20 });
+      await db.call("/queue/nack", { key, id: (other as { id: string }).id });
+      const realNow = performance.now.bind(performance);
+      const clock = vi.spyOn(performance, "now").mockImplementation(() => realNow() + 1_000_000);
+      onTestFinished(() => clock.mockRestore());
+    } else if (leases.length === 2) await job.postpone(0);
+    else stop.abort();
+  }
+  await queue.work(handler, { signal: stop.signal, onError: vi.fn() });
+  expect(leases).toEqual([7, 20, 7]);
+});
+
 test("an attempt fails once its commit has been refused for five minutes", async () => {
   const realNow = performance.now.bind(performance);
   let refusals = 0;

@@ -1,10 +1,13 @@
 """A worker stalls for a whole lease, and another one has the job before it returns.
 
 The job must then run again. With the same lease, it would go from worker to worker until it is
-dead. Go is left out, because a handler cannot hold up its renewals.
+dead. A worker remembers the stall as long as the kept run.
+
+Go is left out, because a handler cannot hold up its renewals.
 """
 
 import random
+import time
 
 import pytest
 
@@ -34,8 +37,11 @@ def overtake(api, proxy, end_run):
     return lambda: expect(api.post("/queue/nack", lease), 200)
 
 
-def last_lease(proxy):
-    return proxy.seen(is_extend)[-1].json["lease"]
+def longer_lease(proxy):
+    """The lease of the last renewal. It is twice the stall, which lay within this test."""
+    lease = proxy.seen(is_extend)[-1].json["lease"]
+    assert 2 * LEASE <= lease <= 2 * (time.monotonic() - proxy.seen()[0].at) + 2
+    return lease
 
 
 @pytest.mark.parametrize("name", STALLING)
@@ -48,7 +54,8 @@ def test_the_next_run_has_a_lease_that_outlasts_the_stall(db, api, proxy, is_los
         proxy.on(is_extend, reply(refusal(409, "LEASE_LOST")))
     give_back()
     job = work.next()
-    assert job.attempt == 3 + is_lost_again and (lease := last_lease(proxy)) >= 2 * LEASE
+    assert job.attempt == 3 + is_lost_again
+    lease = longer_lease(proxy)
     job.answer(client=db, held=EFFECT)
     wait_empty(api)
     assert proxy.seen(is_hold)[-1].json["do"][0]["lease"] == lease
@@ -66,7 +73,7 @@ def test_so_has_the_run_that_repeats_a_late_step(db, api, proxy):
     run.reraise()
     give_back()
     run = player.next()
-    assert last_lease(proxy) >= 2 * LEASE
+    assert longer_lease(proxy)
     run.step("charge", calls=EFFECT)
     run.end()
     wait_empty(api)
@@ -77,7 +84,7 @@ def test_so_has_the_run_that_repeats_a_late_step(db, api, proxy):
 @pytest.mark.timing
 @pytest.mark.parametrize("name", ON_A_LOOP)
 @pytest.mark.parametrize("seed", range(6))
-def test_a_job_that_blocks_runs_at_most_once_more_than_it_has_workers(
+def test_a_job_that_blocks_and_returns_soon_runs_at_most_once_more_than_it_has_workers(
     get_driver, name, api, proxy, token, seed
 ):
     def handle(ask):
