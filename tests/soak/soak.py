@@ -53,13 +53,14 @@ def ask(*command):
 
 
 def copied_bytes(path):
-    """The size of a compact copy of a map, without what is no part of the data."""
+    """The size of a compact copy of a map, without what is no part of the data.
+
+    The copy must be quick, because the map cannot reuse pages while it is being read."""
     own = page_bytes(path, lambda name: name in OWN)
     if own is None:
         return None
-    with subprocess.Popen(["mdb_copy", "-n", "-c", path], stdout=subprocess.PIPE) as copy:
-        size = sum(len(part) for part in iter(lambda: copy.stdout.read(MIB), b""))
-    return max(0, size - own) if copy.returncode == 0 else None
+    size = ask("nice", "-n-19", "bash", "-o", "pipefail", "-c", 'mdb_copy -n -c "$0" | wc -c', path)
+    return size and max(0, int(size) - own)
 
 
 def page_bytes(path, is_counted=lambda name: name not in OWN):
@@ -126,7 +127,7 @@ class Watch(threading.Thread):
         self.text = ""
         self.seen = []  # (when, data, counted) of the last GRACE_SECONDS
         self.copied = 0.0  # when the fill was measured
-        self.fill = [1.0] * len(self.maps)
+        self.fill = [1.0, 1.0]
 
     def run(self):
         while not self.stops.wait(LOOK_SECONDS):
@@ -141,12 +142,15 @@ class Watch(threading.Thread):
         return max(seen[1] for seen in self.seen), max(seen[2] for seen in self.seen)
 
     def data_bytes(self):
-        """Of each map, as a compact copy would take it; None when it is just being replaced."""
-        pages = [page_bytes(path) for path in self.maps]
+        """Of values and events, as compact copies would take it; None while a map is replaced.
+
+        Even a short copy of the cache would make its small map outgrow the bound."""
+        paths = self.maps[0], self.maps[2]
+        pages = [page_bytes(path) for path in paths]
         if None in pages:
             return None
         if time.monotonic() > self.copied + COPY_SECONDS:
-            copies = [copied_bytes(path) for path in self.maps]
+            copies = [copied_bytes(path) for path in paths]
             if None in copies:
                 return None
             self.fill = [min(1, copy / size) for copy, size in zip(copies, pages)]
@@ -163,6 +167,7 @@ class Watch(threading.Thread):
         staged = sum(taken(os.path.join(os.path.dirname(path), "staged")) for path in self.maps)
         if data is None:
             return
+        data += counted
         most_data, most_counted = self.most(data, counted)
         is_busy = staged > 0 or any(
             os.path.exists(os.path.join(snapshots, name)) for name in ("making", "incoming")
