@@ -155,4 +155,13 @@ class Page:
 
     def wait(self, script, what, timeout=WAIT_SECONDS):
         """Until the expression is true; returns it."""
-        return until(lambda: self.run(script), what, timeout, 0.02)
+
+        def check():
+            try:
+                return self.run(script)
+            except AssertionError as error:  # a page that redirects can leave during the script
+                if "target navigated" not in str(error):
+                    raise
+                return None
+
+        return until(check, what, timeout, 0.02)
