@@ -82,7 +82,7 @@ from .errors import (
     ValueTooLarge,
 )
 
-__version__ = "1.2.0"
+__version__ = "1.3.0"
 
 if TYPE_CHECKING:
     from . import aio as aio
