@@ -81,6 +81,8 @@ def test_a_call_that_needs_its_own_entry_is_not_merged(api):
     events = [call("/events", topic=topic, data=1) for topic in ("jobs", "news")]
     assert errors(merge(api, events, 2)) == [NOT_MERGED, None]
     assert errors(merge(api, [call("/queue/delete", key="group")], 3)) == [NOT_MERGED]
+    assert errors(merge(api, [call("/queue/new", key="new", topics=["a"])], 4)) == [NOT_MERGED]
+    expect(api.queue_length("new"), 404)
     assert api.queue_length("group").json["length"] == 0
 
 
@@ -145,6 +147,46 @@ def test_a_refusal_stands_when_its_cause_has_passed(api):
     expect(api.queue_purge("q"), 200)
     assert errors(merge(api, push)) == [None, "QUOTA_EXCEEDED"]
     assert api.queue_length("q").json["length"] == 0
+
+
+@pytest.mark.parametrize("neighbours", [[], ["news"]], ids=["alone", "with a neighbour"])
+def test_a_publish_gets_its_first_result_after_its_topic_has_got_a_group(api, neighbours):
+    events = [call("/events", topic=topic, data=1) for topic in ("jobs", "jobs", *neighbours)]
+    first = merge(api, [events[0], withdrawn(events[1]), *events[2:]])
+    expect(api.queue_new("group", topics=["jobs"]), 200)
+    again = merge(api, events)
+    assert errors(again) == [None, NOT_MERGED] + [None] * len(neighbours)
+    assert [one.json for one in again] == [one.json for one in first]
+    assert again[0].headers == {"replayed": True}
+    assert errors(merge(api, [withdrawn(events[0]), *events[1:]]))[:2] == [UNKNOWN, NOT_MERGED]
+    assert api.queue_length("group").json["length"] == 0
+
+
+def test_a_delete_gets_its_first_result_after_its_queue_has_returned_as_a_group(api):
+    deletes = [call("/queue/delete", key="q")]
+    expect(api.queue_new("q"), 200)
+    expect(api.push("q", "job"), 200)
+    [first] = merge(api, deletes)
+    expect(api.queue_new("q", topics=["jobs"]), 200)
+    [again] = merge(api, deletes)
+    assert expect(again, 200).json == first.json
+    expect(api.queue_length("q"), 200)
+
+
+def test_a_call_gets_its_first_result_from_a_retry_that_has_no_space_for_it(api):
+    writes = sets("ab", "x" * 300_000)
+    first = merge(api, [withdrawn(writes[0]), writes[1]])
+    again = merge(api, writes)
+    assert errors(first) == errors(again) == [NOT_MERGED, None]
+    assert again[1].index == api.get("b").index == first[1].index
+
+
+def test_a_publish_that_was_left_out_stays_so_after_its_group_is_deleted(api):
+    events = [call("/events", topic="jobs", data=1)]
+    expect(api.queue_new("group", topics=["jobs"]), 200)
+    assert errors(merge(api, events)) == [NOT_MERGED]
+    expect(api.post("/queue/delete", {"key": "group"}), 200)
+    assert errors(merge(api, events)) == [NOT_MERGED]
 
 
 def test_withdrawing_all_calls_stops_an_attempt_that_comes_late(tenant):
