@@ -307,6 +307,11 @@ def test_results_have_a_budget_of_their_own_and_metrics_count_each_call(make_clu
             slots + 2
         )
         assert counted.get("merged_result_bytes", worker="cacheq") >= 384 << 10
+        assert counted.get("http_requests_total", route="/pipeline", status="429") == 2
+        assert counted.get("shared_refusals_total", bound="idempotency") == 0
+        expect(send(busy, "/transaction", reads, 1, f"{2:016}"), 429, "RATE_LIMITED")
+        with closing(node.root()) as root:
+            assert metrics.read(root).get("shared_refusals_total", bound="idempotency") == 1
 
         assert node.stop() == 0
         node.start()
