@@ -15,9 +15,10 @@ const (
 
 // gather yields the processor, and mu, while count grows or more is expected, until it reaches most.
 // So a request takes many calls along when the processor is busy, and leaves at once when it is idle.
+// It stops after longestHold, because on busy processors each yield may bring another call.
 func gather(mu *sync.Mutex, count, most func() int, expectsMore func() bool) {
 	var idleSince time.Time
-	for last, idle := 0, 0; ; {
+	for last, idle, began := 0, 0, time.Now(); time.Since(began) < longestHold; {
 		switch now := count(); {
 		case now >= most():
 			return

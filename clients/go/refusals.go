@@ -43,6 +43,14 @@ func (t tally) refusal() (best *Error, count int) {
 	return best, count
 }
 
+// untried returns the first node from this one on that is missing from the tally, or else this one.
+func (c *Client) untried(node uint64, tried tally) uint64 {
+	for len(tried) < len(c.endpoints) && tried[c.index(node)] != nil {
+		node++
+	}
+	return node
+}
+
 // finalRefusal returns the refusal that ends a call, or nil while another endpoint may yet serve
 // it, as after an election.
 func (c *Client) finalRefusal(tried tally) *Error {

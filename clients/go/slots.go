@@ -29,7 +29,10 @@ func (s *slot) note(path string, delivered bool, err error) {
 		return
 	}
 	path, _, _ = strings.Cut(path, "?")
-	if _, canMerge := mergeable[path]; canMerge && delivered {
+	// Only a node's verdict ends the doubt, because a proxy may have sent a copy elsewhere.
+	refusal, isRefusal := err.(*Error)
+	mayBeStuck := delivered || isRefusal && (refusal.isTemporary() || !refusal.isVerdict())
+	if _, canMerge := mergeable[path]; canMerge && mayBeStuck {
 		s.stuckAt = path
 	}
 }
