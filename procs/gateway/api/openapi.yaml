@@ -1971,8 +1971,8 @@ paths:
                     <<: *Count
                     x-since: 0.10.0
                     description: >-
-                      New jobs, also from events. Merged pushes, moved jobs and dead letters do not
-                      count.
+                      New jobs, also from events. A `unique` push that has found its job does not
+                      count, nor do moved jobs and dead letters.
                   completed:
                     <<: *Count
                     x-since: 0.10.0
