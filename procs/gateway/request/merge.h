@@ -11,8 +11,8 @@
  *     collected the call      its first result                 its first refusal, or NOT_MERGED
  *     refused or withdrew it  OUTCOME_UNKNOWN                  that refusal, or NOT_MERGED
  *
- * A collected call is *left out* of the entry if it concerns a consumer group, or does not fit. That
- * can differ between attempts, so the call still waits for the outcome, like the others.
+ * A collected call is *left out* of the entry if it concerns a consumer group, or does not fit.
+ * That can differ between attempts, so the call still waits for the outcome, like the others.
  *
  * Because no result is certain, an entry is proposed even without calls. It takes the key or the
  * slot, and so stops an earlier attempt that is still on its way. Only a client whose calls are all
@@ -47,7 +47,7 @@ void merge_attach(struct merge *merge, unsigned place,
 /* The call has no inner request. It is overruled later, and its row must be a write. */
 void merge_withdraw(struct merge *merge, unsigned place, const struct route *route);
 
-/* For write_submit_all. The request then waits. A transaction has the refusal NOT_MERGED instead. */
+/* For write_submit_all. The request then waits, or gets NOT_MERGED if it is a transaction. */
 void merge_collect(struct request *inner, const struct upload_command *commands, unsigned count);
 /* To be called with each answer of an attached request, before that is freed. */
 void merge_note_answer(const struct request *inner);
