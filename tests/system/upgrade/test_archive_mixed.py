@@ -4,7 +4,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from upgrading import LEVEL, RELEASES, Contents, Upgrade
+from upgrading import EARLIER, NEW, Contents, Upgrade
 
 from harness import archive_trial, rescue
 from harness.archives import Archive
@@ -38,10 +38,10 @@ def test_all_points_are_true_after_drawn_faults_and_an_upgrade(make_cluster, tmp
     upgrade.wait_level()
 
 
-@pytest.mark.parametrize("level", range(LAST_WITHOUT + 1, LEVEL + 1))
-def test_the_archive_of_each_release_opens(make_old, tmp_path, level):
-    cluster = make_old(1, level=level).cluster
-    archive = Archive(cluster, tmp_path, Path(RELEASES[level]).with_name("insic"))
+@pytest.mark.parametrize("release", [one for one in (*EARLIER, NEW) if one.level > LAST_WITHOUT])
+def test_the_archive_of_each_release_opens(make_old, tmp_path, release):
+    cluster = make_old(1, release=release).cluster
+    archive = Archive(cluster, tmp_path, Path(release.insid).with_name("insic"))
     archive.catch_up()
     contents = Contents(cluster)
     archive.catch_up()

@@ -1,7 +1,7 @@
 """Maps of older releases get a checksum, and going back and forth raises no false alarm."""
 
 import pytest
-from upgrading import LEVEL, RELEASES, Contents, back_up, expect_stop
+from upgrading import NEW, RELEASES, Contents, back_up, expect_stop
 
 from harness import damage, maps
 from harness.snapshots import write
@@ -30,15 +30,15 @@ def test_a_node_goes_back_and_forth_with_its_maps_and_snapshots(make_old):
     for _ in range(2):  # more than a segment, so that a lost map needs a snapshot
         write(cluster, contents.token, node, 100, value="x" * 45_000)
     for loses_maps in (False, True):
-        for level in (LEVEL, LEVEL_WITHOUT, LEVEL)[loses_maps:]:
+        for insid in (NEW.insid, RELEASES[LEVEL_WITHOUT], NEW.insid)[loses_maps:]:
             back_up(node)
             expect_stop(node)
             position = node.log.size()
             if loses_maps:
                 maps.remove_saved(node)
-            upgrade.install(node, RELEASES[level])
+            upgrade.install(node, insid)
             contents.check(node)
-            assert level != LEVEL or node.scrub().stdout == damage.CLEAN
+            assert insid != NEW.insid or node.scrub().stdout == damage.CLEAN
             node.log.expect_if(loses_maps, "snapshot_loaded", position)
     assert node.log.lacks("map_discarded")
     upgrade.check_level_is_old()

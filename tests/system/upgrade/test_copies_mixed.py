@@ -1,11 +1,11 @@
-"""Moves, new disks and clones, with the last release on one side."""
+"""Moves, new disks and clones, with an earlier release on one side."""
 
 import shutil
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from upgrading import LEVEL, RELEASES, Contents, Upgrade, expect_stop
+from upgrading import RECENT, RELEASES, Contents, Release, Upgrade, expect_stop
 
 from harness.copies import Copies
 from harness.log import wait_for_any
@@ -14,10 +14,12 @@ from harness.wait import until
 LAST_WITHOUT_RUNS = 7  # the log of this level does not record which process is a member
 
 
-@pytest.mark.gate
+@pytest.mark.parametrize("release", RECENT)
 @pytest.mark.parametrize("number", [0, 2], ids=["new among old", "old among new"])
-def test_a_node_moves_and_then_gets_a_new_disk(make_old: Callable[..., Upgrade], number: int):
-    upgrade = make_old(new=2 if number else 1, level=LEVEL - 1)
+def test_a_node_moves_and_then_gets_a_new_disk(
+    make_old: Callable[..., Upgrade], number: int, release: Release
+):
+    upgrade = make_old(new=2 if number else 1, release=release)
     cluster, node = upgrade.cluster, upgrade.nodes[number]
     contents = Contents(cluster)
     for loses_disk in (False, True):

@@ -2,7 +2,7 @@
 
 from contextlib import closing
 
-from upgrading import LEVEL, RELEASES, Contents, back_up, expect_stop
+from upgrading import RELEASES, Contents, back_up, expect_stop
 
 from harness import rescue
 from harness.client import expect
@@ -18,7 +18,7 @@ def test_a_history_that_an_older_release_has_interrupted_is_dropped(make_old):
     def install_with_history():
         expect_stop(node)
         cluster.rewrite(**rescue.HISTORY)
-        upgrade.install(node, RELEASES[LEVEL])
+        upgrade.install(node)
         rescue.wait_history(cluster, [node])
 
     install_with_history()

@@ -3,7 +3,7 @@
 from contextlib import closing
 
 import pytest
-from upgrading import LEVEL, RELEASES, TOO_OLD, Contents, back_up, outrun
+from upgrading import EARLIER, NEW, RELEASES, TOO_OLD, Contents, back_up, outrun
 
 from harness.claims import Claims, Orders
 from harness.client import expect
@@ -136,10 +136,10 @@ def test_the_level_follows_the_oldest_of_three_releases(make_old):
     cluster, (new, *others) = upgrade.cluster, upgrade.nodes
     contents = Contents(cluster)
     upgrade.lead(new)
-    for level in [level for level, insid in enumerate(RELEASES) if level and insid]:
+    for release in [one for one in (*EARLIER[1:], NEW) if one.insid]:
         for node in others:
             upgrade.check_level_is_old()
-            upgrade.install(node, RELEASES[level])
+            upgrade.install(node, release.insid)
             contents.check(node)
-        upgrade.wait_level(level)
+        upgrade.wait_level(release.level)
     cluster.wait_equal()

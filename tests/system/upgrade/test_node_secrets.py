@@ -5,14 +5,14 @@ from pathlib import Path
 
 import pytest
 import yaml
-from upgrading import LEVEL
+from upgrading import RECENT
 
 from harness.client import expect
 
 
-@pytest.mark.gate
-def test_an_upgraded_node_needs_no_node_secret(make_old, tmp_path):
-    upgrade = make_old(level=LEVEL - 1)
+@pytest.mark.parametrize("release", RECENT)
+def test_an_upgraded_node_needs_no_node_secret(make_old, tmp_path, release):
+    upgrade = make_old(release=release)
     new, old = upgrade.nodes[:2]
     values = yaml.safe_load(Path(new.config_path).read_text())
     for section in values["nodes"].values():

@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from upgrading import EARLIER
+from upgrading import LAST
 
 from harness import binaries
 from harness.client import expect
@@ -15,7 +15,7 @@ from harness.client import expect
 
 @pytest.mark.parametrize("worker", ["raft", "storage", "gateway"])
 def test_a_newer_worker_asks_for_a_restart_of_the_node(make_cluster, tmp_path, worker):
-    old = Path(EARLIER[-1]).parent.parent
+    old = Path(LAST.insid).parent.parent
     for folder in ("bin", "libexec"):
         shutil.copytree(old / folder, tmp_path / folder)
     cluster = make_cluster(1)

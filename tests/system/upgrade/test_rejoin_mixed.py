@@ -5,16 +5,16 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from upgrading import LEVEL, RELEASES, Contents, Upgrade, expect_stop
+from upgrading import EARLIER, NEW, RECENT, Contents, Release, Upgrade, expect_stop
 
 from harness import maps, wal
 from harness.client import expect
 from harness.restoring import back_up
 
 
-@pytest.mark.parametrize("level", [0, LEVEL - 1])
-def test_a_node_rejoins_and_can_go_back(make_old: Callable[..., Upgrade], level: int) -> None:
-    upgrade = make_old(level=level)
+@pytest.mark.parametrize("release", [EARLIER[0], *RECENT])
+def test_a_node_rejoins_and_can_go_back(make_old: Callable[..., Upgrade], release: Release) -> None:
+    upgrade = make_old(release=release)
     cluster, node = upgrade.cluster, upgrade.nodes[2]
     cluster.allow("event=(log_refused|rebuild_ordered)")
     contents = Contents(cluster)
@@ -24,19 +24,21 @@ def test_a_node_rejoins_and_can_go_back(make_old: Callable[..., Upgrade], level:
     upgrade.install(node)
     node.log.wait_for("log_set_aside")
     cluster.wait_voters()
-    upgrade.install(node, RELEASES[level])
+    upgrade.install(node, release.insid)
     contents.check(node)
 
 
+@pytest.mark.extra
+@pytest.mark.parametrize("release", RECENT)
 @pytest.mark.parametrize("kill", [False, True])
 def test_a_node_that_goes_back_and_returns_finds_no_loss(
-    make_old: Callable[..., Upgrade], kill: bool
+    make_old: Callable[..., Upgrade], kill: bool, release: Release
 ) -> None:
-    """The last release leaves the record of the log's end as it is."""
-    upgrade = make_old(level=LEVEL - 1)
+    """The earlier release leaves the record of the log's end as it is."""
+    upgrade = make_old(release=release)
     cluster, node = upgrade.cluster, upgrade.nodes[2]
     contents = Contents(cluster)
-    for insid in 2 * [RELEASES[LEVEL], RELEASES[LEVEL - 1]] + [RELEASES[LEVEL]]:
+    for insid in 2 * [NEW.insid, release.insid] + [NEW.insid]:
         upgrade.install(node, insid, kill=kill)
         upgrade.lead(node)
         back_up(node)  # which cuts its log

@@ -3,7 +3,7 @@
 from contextlib import closing
 
 import pytest
-from upgrading import LEVEL
+from upgrading import EARLIER
 
 from harness import binaries
 from harness.client import expect
@@ -11,9 +11,9 @@ from harness.nemesis import wipe
 from harness.restoring import back_up, restore, run_insid
 
 
-@pytest.mark.parametrize("level", range(LEVEL))
-def test_older_nodes_say_that_they_have_a_leader(make_old, level):
-    upgrade = make_old(level=level)
+@pytest.mark.parametrize("release", EARLIER)
+def test_older_nodes_say_that_they_have_a_leader(make_old, release):
+    upgrade = make_old(release=release)
     lost, other, _ = upgrade.nodes
     upgrade.install(lost)
     backup = back_up(lost)
@@ -26,9 +26,9 @@ def test_older_nodes_say_that_they_have_a_leader(make_old, level):
         expect(root.set("key", "value"), 200)
 
 
-@pytest.mark.parametrize("level", range(1, LEVEL))
-def test_leases_in_an_older_backup_stay_valid_and_later_ones_do_not_repeat(make_old, level):
-    upgrade = make_old(1, level=level)
+@pytest.mark.parametrize("release", EARLIER[1:])
+def test_leases_in_an_older_backup_stay_valid_and_later_ones_do_not_repeat(make_old, release):
+    upgrade = make_old(1, release=release)
     node = upgrade.nodes[0]
     with closing(node.root()) as root:
         expect(root.queue_new("jobs", lease=3600), 200)

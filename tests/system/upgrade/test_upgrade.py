@@ -1,5 +1,5 @@
 """Node by node to another release, under load: nothing that was acknowledged is lost, all nodes come
-to the same state, and the cluster's level rises once, after the last node."""
+to the same state, and a lower level rises once, after the last node."""
 
 import os
 import random
@@ -7,7 +7,20 @@ import signal
 import time
 
 import pytest
-from upgrading import EARLIER, OLD, TOO_OLD, Contents, WaitingPop, back_up, cut_log, outrun, write_until
+from upgrading import (
+    EARLIER,
+    LAST,
+    LEVEL,
+    OLD,
+    RECENT,
+    TOO_OLD,
+    Contents,
+    WaitingPop,
+    back_up,
+    cut_log,
+    outrun,
+    write_until,
+)
 
 from harness import binaries, maps, seeds
 from harness.client import expect
@@ -36,14 +49,16 @@ def outgrow_log(node, token):
 
 
 @pytest.mark.slow
-@pytest.mark.varied
 @pytest.mark.parametrize(
-    "level, first",
-    [(0, False), (0, True), (len(EARLIER) - 1, True)],
-    ids=["leader-last", "leader-first", "last-release"],
+    "release, first",
+    [
+        pytest.param(EARLIER[0], False, id="leader-last"),
+        pytest.param(EARLIER[0], True, id="leader-first"),
+        *(pytest.param(one, True, id=one.name, marks=pytest.mark.gate) for one in RECENT),
+    ],
 )
-def test_node_by_node_under_writers(make_old, level, first):
-    upgrade = make_old(level=level, **SMALL)
+def test_node_by_node_under_writers(make_old, release, first):
+    upgrade = make_old(release=release, **SMALL)
     cluster = upgrade.cluster
     contents, token = Contents(cluster), cluster.create_key("events")
     nodes = order(upgrade, first)
@@ -54,7 +69,7 @@ def test_node_by_node_under_writers(make_old, level, first):
                 pop = WaitingPop(cluster, nodes[turn - 1], token, f"waiting/{turn}")
                 upgrade.check_level_is_old()
                 upgrade.install(node)
-                if level == 0:  # it reports neither its release nor its size
+                if release.level == 0:  # it reports neither its release nor its size
                     upgrade.wait_shown(node)
                 pop.feed(node, "to the other release, or from it")
                 contents.check(node)
@@ -201,14 +216,14 @@ def test_the_map_passes_between_the_releases_and_is_rebuilt_after_a_crash(make_o
     upgrade.cluster.wait_equal()
 
 
-@pytest.mark.parametrize("level", sorted({0, len(EARLIER) - 1}))
-def test_saved_maps_hide_no_write_of_a_release_that_does_not_keep_them(make_old, level):
+@pytest.mark.parametrize("release", [EARLIER[0], *RECENT])
+def test_saved_maps_hide_no_write_of_a_release_that_does_not_keep_them(make_old, release):
     """0.5.0 removes the saved maps of cacheq and events. Older releases let them fall behind."""
-    upgrade = make_old(level=level)
+    upgrade = make_old(release=release)
     contents, node = Contents(upgrade.cluster), upgrade.cluster.nodes[1]
     client = node.client(upgrade.cluster.create_key("pusher"))
     expect(client.queue_new("q"), 200)
-    for count, insid in enumerate([binaries.INSID, EARLIER[level], binaries.INSID], 1):
+    for count, insid in enumerate([binaries.INSID, release.insid, binaries.INSID], 1):
         client.close()
         upgrade.install(node, insid)
         assert expect(client.push("q", "job"), 200).json["new_length"] == count
@@ -279,6 +294,24 @@ def test_a_node_alone_opens_its_data(make_old, end, lost):
 
 
 # ---- back again
+
+
+@pytest.mark.skipif(LAST.level < LEVEL, reason="an upgrade from the last release raises the level")
+def test_all_nodes_go_back_to_a_release_of_the_same_level(make_old):
+    """The last release opens the log, the snapshots and the maps of a cluster that never ran it."""
+    upgrade = make_old(new=3, release=LAST, **SMALL)
+    cluster = upgrade.cluster
+    contents = Contents(cluster)
+    for node in cluster.nodes:
+        cut_log(node, contents.token, contents.events[-1])
+    with Workload(cluster, caches=False) as work:
+        for node, kill in zip(cluster.nodes, (False, True, False)):
+            upgrade.install(node, LAST.insid, kill)
+            contents.check(node)
+            work.wait_progress()
+    work.check()
+    upgrade.check_level_is_old()
+    cluster.wait_equal()
 
 
 def test_an_upgraded_node_does_not_start_with_the_old_release(make_old):

@@ -1,9 +1,12 @@
 """A cluster whose nodes change their release, and what is in it from before."""
 
 import os
+import re
 import subprocess
 import threading
+from collections import namedtuple
 from contextlib import closing
+from pathlib import Path
 
 from harness import binaries, timing
 from harness.client import expect
@@ -11,12 +14,31 @@ from harness.subscriber import Subscriber
 from harness.wait import until
 
 
-EARLIER = [
-    None if one == "-" else os.path.join(one, "bin", "insid")
-    for one in os.environ.get("INSI_RELEASES", "").split()
-]
-RELEASES = [*EARLIER, binaries.INSID]  # by level; None for those that SHORT leaves out
-LEVEL = len(EARLIER)  # of the release under test
+Release = namedtuple("Release", "name level insid")  # insid is None if the release was not built
+FOLDERS = os.environ.get("INSI_RELEASES", "").split()  # one for each row of the file RELEASES
+
+
+def read_earlier():
+    rows = re.findall(r"(?m)^([\d.]+) +(\d+) ", Path(binaries.SOURCE, "RELEASES").read_text())
+    return [
+        Release(name, int(level), None if folder == "-" else os.path.join(folder, "bin", "insid"))
+        for (name, level), folder in zip(rows, FOLDERS or ["-"] * len(rows), strict=True)
+    ]
+
+
+def read_level():
+    header = Path(binaries.SOURCE, "base", "version.h").read_text()
+    return int(re.search(r"(?m)^#define INSI_LEVEL (\d+)", header)[1])
+
+
+# Several releases can have one level, so an upgrade need not raise it.
+EARLIER = read_earlier()  # oldest first
+LEVEL = read_level()  # of the release under test
+NEW = Release("new", LEVEL, binaries.INSID)
+LAST = EARLIER[-1]
+LAST_LOWER = [one for one in EARLIER if one.level < LEVEL][-1]  # LAST, unless that has our level
+RECENT = [LAST] if LAST is LAST_LOWER else [LAST_LOWER, LAST]  # the gate builds only these
+RELEASES = {one.level: one.insid for one in reversed(EARLIER)}  # the first release of each level
 OLD = RELEASES[0]
 
 # What an old release says that does not understand the log of a newer one.
@@ -24,12 +46,14 @@ TOO_OLD = ["event=(log|snapshot)_refused", "event=raft_failed", "event=child_gav
 
 
 class Upgrade:
-    """Begins with all nodes at the release of this level, except the first `new` ones."""
+    """Begins with all nodes at an earlier release, except the first `new` ones. That is `release`,
+    or else the first release of `level`."""
 
-    def __init__(self, cluster, new=0, level=0):
-        self.cluster, self.nodes, self.level = cluster, cluster.nodes, level
+    def __init__(self, cluster, new=0, level=0, release=None):
+        self.cluster, self.nodes = cluster, cluster.nodes
+        self.level = release.level if release else level
         for node in self.nodes[new:]:
-            node.insid = RELEASES[level]
+            node.insid = release.insid if release else RELEASES[level]
         cluster.start().wait_leader()
 
     @staticmethod
@@ -88,14 +112,17 @@ class Upgrade:
         assert not any(self.raises().values()), self.raises()
 
     def wait_level(self, level=LEVEL):
-        """Until all nodes know that it has risen to this one, which one entry of the log did."""
-        until(lambda: all(self.raises().values()), "the level rises", pause=0.05)
+        """Until all nodes know that it has risen to this one, which one entry of the log did. If
+        the cluster had this level before, no entry may have raised it."""
+        must_rise = level != self.level
+        if must_rise:
+            until(lambda: all(self.raises().values()), "the level rises", pause=0.05)
         found = {
             (int(line.fields["level"]), line.fields["since_index"])
             for lines in self.raises().values()
             for line in lines
         }
-        assert [to for to, _ in found] == [level], found
+        assert [to for to, _ in found] == ([level] if must_rise else []), found
 
         def is_shown(node):  # raft logs it before it tells the gateways
             return (self.cluster.ask(node, "/healthz") or {}).get("level") == level
