@@ -4,6 +4,7 @@ import { guard } from "./arguments.js";
 import { BatchTooLarge, InsiError, OutcomeUnknown, PayloadTooLarge } from "./errors.js";
 import { ifMissing, isTransient } from "./failures.js";
 import type { Queue } from "./queue.js";
+import { Ticket } from "./ticket.js";
 import { BATCHES, BEGIN_OPTIONS, checkSeveral, PART_OPTIONS, Tx } from "./transaction.js";
 import type { BeginOptions, PartOptions } from "./transaction.js";
 import type { CallOptions, Transport } from "./transport.js";
@@ -84,6 +85,7 @@ export async function* listBatches(transport: Transport, prefix: string, options
 /** Sends pushes in transactions, which shrink if the cluster finds them too large. */
 class Pushes {
   sent = 0;
+  readonly ticket = new Ticket();
   readonly #waiting: Tx[] = [];
   #bytes = 0;
   #most = MOST_PUSHES;
@@ -103,6 +105,7 @@ class Pushes {
   async flush(): Promise<void> {
     while (this.#waiting.length > 0) {
       const tx = new Tx(this.transport).include(this.#waiting.slice(0, this.#most));
+      tx.ticket = this.ticket;
       try {
         await tx.send(this.options);
         this.sent += this.#waiting.splice(0, tx.size).length;
@@ -176,6 +179,8 @@ export class JobBatch {
       // Unavailable would claim that nothing was written.
       const Class = isTransient(error) ? OutcomeUnknown : (error as InsiError).constructor;
       throw new (Class as typeof InsiError)(message, { status, reason, cause: error });
+    } finally {
+      pushes.ticket.close();
     }
   }
 

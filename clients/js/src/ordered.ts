@@ -2,9 +2,14 @@
 // orders neither requests nor the calls of a pipeline. So one request is in flight at a time, and
 // the writes that pile up meanwhile share the next one as a transaction. That costs up to a round
 // trip, and gives their events one index, so a publish is ordered only on request.
+//
+// A refused transaction is split, because one write may be the cause. A proxy may have passed it on
+// nevertheless. So its parts are transactions with its key and its slot, until the cluster has
+// decided one of them (ticket.ts).
 
-import { InsiError, OutcomeUnknown, Unavailable } from "./errors.js";
+import { BadRequest, BadResponse, InsiError, OutcomeUnknown, Unavailable } from "./errors.js";
 import { isTransient } from "./failures.js";
+import { Ticket } from "./ticket.js";
 import { now, onAbort } from "./time.js";
 import { inBackground, type Tracer } from "./tracer.js";
 import type { CallOptions, Transport } from "./transport.js";
@@ -21,8 +26,15 @@ interface Written {
   job?: string;
 }
 
-/** Sends a write. `plain` returns its fields without the context of a trace. */
-export type Send = (plain?: () => object) => Promise<Written>;
+interface Form {
+  /** Returns the fields without the context of a trace. */
+  plain?: (() => object) | undefined;
+  /** Replaces the fields, as a piece replaces a message that was too large. */
+  fields?: object;
+}
+
+/** Sends a write. After a refusal, the cluster applies either that form or the next one. */
+export type Send = (form?: Form) => Promise<Written>;
 
 interface WriteOptions extends CallOptions {
   /** Wraps the write if it is sent alone. Later writes wait for whatever this adds. */
@@ -43,7 +55,7 @@ interface Write extends WriteOptions {
 /** The writes of one name that have not ended, in their order. */
 type Backlog = Set<Write>;
 
-/** Whether the error shows that no write of a transaction has happened. */
+/** Whether a part of a transaction that has got this error may succeed. */
 function isRefusal(error: unknown): boolean {
   const status = error instanceof InsiError ? (error.status ?? 0) : 0;
   return status >= 300 && status !== 500 && !isTransient(error);
@@ -65,6 +77,8 @@ export class OrderedWrites {
   readonly #transport: Writer;
   readonly #path: string;
   readonly #backlogs = new Map<string, Backlog>();
+  /** Whether transactions are known to reach the nodes. */
+  #mayShare = false;
 
   constructor(transport: Writer, path: string) {
     this.#transport = transport;
@@ -110,13 +124,25 @@ export class OrderedWrites {
     while (backlog.size > 0) {
       // Even without a promise, this lets the calls of one `Promise.all` join the first.
       await backlog.values().next().value?.preparing;
-      await this.#send(backlog, nextBatch(backlog));
+      if (!this.#mayShare && nextBatch(backlog).length > 1) await this.#probe();
+      await this.#send(backlog, nextBatch(backlog).slice(0, this.#mayShare ? undefined : 1));
     }
     this.#backlogs.delete(name);
   }
 
-  /** Ends each of these writes. */
-  async #send(backlog: Backlog, writes: Write[]): Promise<void> {
+  /**
+   * A proxy may lack the path, and the writes of a refused transaction cannot use another one. A
+   * node refuses an empty transaction.
+   */
+  async #probe(): Promise<void> {
+    const once = { pipeline: undefined, mayRepeat: () => false };
+    await this.#transport.writeJson("/transaction", '{"do":[]}', once).catch((error: unknown) => {
+      this.#mayShare = error instanceof BadRequest;
+    });
+  }
+
+  /** Ends each of these writes. `whole` is the ticket of the transaction that they were part of. */
+  async #send(backlog: Backlog, writes: Write[], whole?: Ticket): Promise<void> {
     for (const write of writes) {
       if (now() > write.deadline) write.reject(new Unavailable("earlier writes took too long"));
     }
@@ -124,33 +150,59 @@ export class OrderedWrites {
     const [first] = batch;
     if (!first) return;
     for (const write of batch) write.isSent = true;
+    const own = new Ticket();
+    const ticket = whole?.legacy ? whole : own;
     try {
-      if (batch.length > 1) await this.#sendTogether(backlog, batch);
-      else await this.#sendAlone(first);
+      if (batch.length > 1) await this.#sendTogether(backlog, batch, ticket);
+      else await this.#sendAlone(first, own, whole);
     } catch (error) {
+      if (error instanceof BadResponse) this.#mayShare = false;
       if (batch.length === 1 || !isRefusal(error)) {
         for (const write of batch) write.reject(error);
         return;
       }
       // One write, or their number, may have caused the refusal of all.
       for (const write of batch) write.isSent = false;
-      await this.#send(backlog, batch.splice(0, batch.length >> 1));
-      await this.#send(backlog, batch);
+      await this.#send(backlog, batch.splice(0, batch.length >> 1), ticket);
+      await this.#send(backlog, batch, ticket);
+    } finally {
+      own.close();
     }
   }
 
-  async #sendAlone({ body, signal, deadline, wrap, resolve }: Write): Promise<void> {
-    const send: Send = (plain) =>
-      this.#transport.writeJson<Written>(this.#path, body, {
-        plain,
-        signal,
-        timeout: deadline - now(),
-      });
+  async #sendAlone(write: Write, own: Ticket, whole: Ticket | undefined): Promise<void> {
+    const { signal, deadline, wrap, resolve } = write;
+    const send: Send = async ({ plain, fields } = {}) => {
+      const body = fields ? JSON.stringify(fields) : write.body;
+      const limits = { signal, timeout: fields ? undefined : deadline - now() };
+      if (!whole?.legacy) {
+        return this.#transport.writeJson(this.#path, body, { ...limits, plain, ticket: own });
+      }
+      const plainCalls = plain && (() => ({ do: [{ call: this.#path, ...plain() }] }));
+      try {
+        const options = { ...limits, plain: plainCalls, ticket: whole };
+        return (await this.#commit([body], options))[0] as Written;
+      } catch (error) {
+        // Its caller knows of no transaction.
+        const hasPlace = error instanceof InsiError && error.call !== undefined;
+        throw hasPlace ? Object.assign(error, { call: undefined }) : error;
+      }
+    };
     resolve(await (wrap ? wrap(send) : send()));
   }
 
+  async #commit(bodies: string[], options: Parameters<Writer["writeJson"]>[2]): Promise<Written[]> {
+    const calls = bodies.map((body) => `{"call":"${this.#path}",${body.slice(1)}`);
+    const { index, results } = await this.#transport.writeJson<Written & { results: object[] }>(
+      "/transaction",
+      `{"do":[${calls.join()}]}`,
+      options,
+    );
+    return bodies.map((_, at) => ({ index, ...results[at] }));
+  }
+
   /** A write that ends early leaves the transaction, unless that may have happened already. */
-  async #sendTogether(backlog: Backlog, batch: Write[]): Promise<void> {
+  async #sendTogether(backlog: Backlog, batch: Write[], ticket: Ticket): Promise<void> {
     const isOpen = (write: Write) => backlog.has(write);
     const unknown = (cause: unknown) =>
       new OutcomeUnknown(`the write may have happened: ${String(cause)}`, { cause });
@@ -171,21 +223,22 @@ export class OrderedWrites {
       }
       return isInDoubt ? batch.some(isOpen) : batch.every(isOpen);
     };
-    const calls = batch.map(({ body }) => `{"call":"${this.#path}",${body.slice(1)}`);
+    const bodies = batch.map(({ body }) => body);
     const timeout = (batch.at(-1) as Write).deadline - now();
     try {
-      const { index, results } = await this.#transport.writeJson<Written & { results: object[] }>(
-        "/transaction",
-        `{"do":[${calls.join()}]}`,
-        { signal: cut?.signal, timeout, mayRepeat },
-      );
-      for (const [at, write] of batch.entries()) write.resolve({ index, ...results[at] });
+      const results = await this.#commit(bodies, {
+        signal: cut?.signal,
+        timeout,
+        mayRepeat,
+        ticket,
+      });
+      for (const [at, write] of batch.entries()) write.resolve(results[at] as Written);
       return;
     } catch (error) {
       if (!(error instanceof Unavailable) || batch.every(isOpen)) throw error;
     } finally {
       for (const unlink of links) unlink?.();
     }
-    await this.#send(backlog, batch);
+    await this.#send(backlog, batch, ticket);
   }
 }

@@ -1,6 +1,6 @@
 // Lets calls that pile up share a request to /pipeline. Each still succeeds or fails alone.
 
-import { BadResponse, InsiError, NoSuchCall } from "./errors.js";
+import { BadResponse, InsiError, KeyReused, NoSuchCall, OutcomeUnknown } from "./errors.js";
 import { isTransient, refusalOf } from "./failures.js";
 import type { HttpRequest } from "./stack.js";
 import { now, onAbort } from "./time.js";
@@ -46,6 +46,11 @@ function itemOf({ request: { path, headers = {}, body } }: Call): string {
   const { "idempotency-key": key = "", "idempotency-slot": slot } = headers;
   const inSlot = slot ? `"slot":"${slot}",` : "";
   return `{"call":"${path}","idempotency_key":"${key}",${inSlot}"body":${body}}`;
+}
+
+/** A refused pipeline may have made a call before a clone of this machine took its slot. */
+function doubtIfReused(error: unknown): never {
+  throw error instanceof KeyReused ? new OutcomeUnknown(error.message, { cause: error }) : error;
 }
 
 /**
@@ -136,8 +141,10 @@ export class Pipeline {
     for (const [at, { request, signal, resolve, reject }] of calls.entries()) {
       if (signal?.aborted) continue;
       const result = results?.body[at];
-      // The reads of a pipeline share a limit for their size.
-      if (!result || (result.status === 413 && request.method === "GET")) {
+      if (!result) {
+        resolve(this.#ask(node, request, signal).catch(doubtIfReused));
+      } else if (result.status === 413 && request.method === "GET") {
+        // The reads of a pipeline share a limit for their size.
         resolve(this.#ask(node, request, signal));
       } else if (result.status >= 200 && result.status < 300) {
         resolve({ body: result.body, sentAt: results.sentAt });

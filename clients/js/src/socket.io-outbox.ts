@@ -2,7 +2,7 @@
 // client: during a bulk write, the other servers would miss its heartbeats and responses.
 
 import { InsiError, ValueTooLarge, type Client } from "./index.js";
-import { OrderedWrites, type Writer } from "./ordered.js";
+import { OrderedWrites, type Send, type Writer } from "./ordered.js";
 import { Semaphore } from "./semaphore.js";
 import { encode, Type, type Content } from "./socket.io-messages.js";
 import { now } from "./time.js";
@@ -72,8 +72,8 @@ export class Outbox {
     const writes = [];
     for (let start = 0; start < length; start += size) {
       const end = Math.min(start + size, length);
-      const wrap = (send: () => Promise<{ index: number }>) =>
-        send().catch((error: unknown) => this.#split(whole, start, end, error));
+      const wrap = (send: Send) =>
+        send().catch((error: unknown) => this.#split(send, whole, start, end, error));
       writes.push(this.#writes.write("", this.#fieldsOf(whole, start, end), { wrap }));
     }
     return ((await Promise.all(writes)).at(-1) as { index: number }).index;
@@ -83,7 +83,8 @@ export class Outbox {
   async sendHeartbeat(content: Content, signal: AbortSignal): Promise<boolean> {
     if (!this.#heartbeats.tryEnter()) return false;
     try {
-      await this.#publish(eventFields(this.topic, encode(this.uid, content)), signal);
+      const body = JSON.stringify(eventFields(this.topic, encode(this.uid, content)));
+      await this.#writer.writeJson("/events", body, { signal });
       return true;
     } finally {
       this.#heartbeats.leave();
@@ -91,7 +92,7 @@ export class Outbox {
   }
 
   /** Sends a refused piece in smaller ones. Later messages wait, so they keep their order. */
-  async #split(whole: Whole, start: number, end: number, refusal: unknown) {
+  async #split(send: Send, whole: Whole, start: number, end: number, refusal: unknown) {
     let [size, written] = [end - start, { index: 0 }];
     const halve = (error: unknown) => {
       if (!isTooLarge(error) || size <= SMALLEST_PART) throw error;
@@ -100,7 +101,7 @@ export class Outbox {
     halve(refusal);
     for (let at = start; at < end;) {
       try {
-        written = await this.#publish(this.#fieldsOf(whole, at, Math.min(at + size, end)));
+        written = await send({ fields: this.#fieldsOf(whole, at, Math.min(at + size, end)) });
         at += size;
       } catch (error) {
         halve(error);
@@ -114,9 +115,5 @@ export class Outbox {
     if (end - offset === text.length) return eventFields(this.topic, text);
     const part = { id, offset, total: text.length, text: text.slice(offset, end) };
     return eventFields(this.topic, encode(this.uid, { type: Type.PART, part }));
-  }
-
-  #publish(fields: object, signal?: AbortSignal): Promise<{ index: number }> {
-    return this.#writer.writeJson("/events", JSON.stringify(fields), { signal });
   }
 }

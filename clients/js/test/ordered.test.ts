@@ -9,6 +9,7 @@ import { client, latch } from "./helpers.js";
 const ordered = true;
 const outcomeOf = (call: Promise<unknown>) => call.catch((error: unknown) => error);
 const noLeader = () => Response.json({ error_type: "NO_LEADER" }, { status: 503 });
+const isProbe = (init?: RequestInit) => init?.body === '{"do":[]}';
 
 /** The data of a topic's events so far. */
 async function published(topic: string): Promise<unknown[]> {
@@ -80,11 +81,40 @@ test("a write that is refused fails alone", async () => {
   expect(await published("refused")).toEqual([1, 2, 3]);
 });
 
+test("a token that may only publish shares transactions, after one probe", async () => {
+  const { token } = await client().createToken(600, { rights: ["publish"] });
+  const route = vi.fn(fetch);
+  const db = client({ token, fetch: route });
+  for (const data of ["first", "second"]) {
+    const indexes = await Promise.all([1, 2].map(() => db.publish("own", data, { ordered })));
+    expect(new Set(indexes).size).toBe(1);
+  }
+  expect(route.mock.calls.filter(([, init]) => isProbe(init))).toHaveLength(1);
+});
+
+test("a proxy that begins to refuse transactions fails only that moment's writes", async () => {
+  let isRefusing = false;
+  const db = client({
+    fetch: async (url, init) =>
+      isRefusing && url.endsWith("/transaction")
+        ? new Response("", { status: 403 })
+        : fetch(url, init),
+  });
+  for (const data of ["before", "refused", "after"]) {
+    await Promise.allSettled([1, 2].map(() => db.publish("path", data, { ordered })));
+    isRefusing = true;
+  }
+  expect(await published("path")).toEqual(["before", "before", "after", "after"]);
+});
+
 test("a cancelled write ends at once, and others wait only for their own topic", async () => {
-  const [[mayPass, pass], stop] = [latch(), new AbortController()];
+  const [[mayPass, pass], [isSent, noteSent], stop] = [latch(), latch(), new AbortController()];
   const db = client({
     async fetch(url, init) {
-      if (url.endsWith("/transaction")) await mayPass;
+      if (url.endsWith("/transaction") && !isProbe(init)) {
+        noteSent();
+        await mayPass;
+      }
       return fetch(url, init);
     },
   });
@@ -92,7 +122,7 @@ test("a cancelled write ends at once, and others wait only for their own topic",
     outcomeOf(db.publish("held", 1, { ordered, signal: stop.signal })),
     db.publish("held", 2, { ordered }),
   ];
-  await setImmediate();
+  await isSent;
   const waiting = outcomeOf(db.publish("held", 3, { ordered, signal: stop.signal }));
   await Promise.all([db.publish("other", 0, { ordered }), db.publish("held", 0)]);
   stop.abort("enough");
@@ -113,7 +143,7 @@ test.each([
   const db = client({
     timeout: 300,
     async fetch(url, init) {
-      if (shift > 300) return fetch(url, init);
+      if (shift > 300 || isProbe(init)) return fetch(url, init);
       shift = 301;
       return fail();
     },

@@ -317,6 +317,22 @@ test("a message is split until a proxy lets it pass, and later ones wait", async
   expect([b.news, onError.mock.calls]).toEqual([items, []]);
 });
 
+test("a message comes once although a proxy has replaced its success by 413", async () => {
+  const route: typeof fetch = async (url, init) => {
+    const response = await fetch(url, init);
+    if (typeof init?.body !== "string" || init.body.length < 20_000) return response;
+    return new Response(await response.text().then(() => ""), { status: 413 });
+  };
+  const [topic, onError] = ["replaced", vi.fn()];
+  const [a, b] = await Promise.all([start({ topic, fetch: route, onError }), start({ topic })]);
+  await a.meets(2);
+  const item = "x".repeat(30_000);
+  a.chat.emit("news", item);
+  await vi.waitUntil(() => b.news.length > 0, PATIENCE);
+  await a.chat.timeout(PATIENCE).emitWithAck("who");
+  expect(b.news).toEqual([item]);
+});
+
 test("servers with 0.7.0 and with this library work together", async () => {
   const options = {
     topic: "deploy",
