@@ -86,9 +86,11 @@ type pushes struct {
 }
 
 func (p *pushes) flush(ctx context.Context) error {
+	t := new(ticket)
+	defer t.close(p.client)
 	for len(p.calls) > 0 {
 		count := min(len(p.calls), p.most)
-		switch _, err := (&Tx{client: p.client, calls: p.calls[:count]}).Commit(ctx); {
+		switch _, err := (&Tx{client: p.client, calls: p.calls[:count], ticket: t}).Commit(ctx); {
 		case err == nil:
 			p.calls, p.sent = p.calls[count:], p.sent+count
 		case count > 1 && isAny(err, ErrBatchTooLarge, ErrPayloadTooLarge):

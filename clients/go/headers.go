@@ -87,12 +87,6 @@ func (f fields) withHeaders(h Headers) fields {
 	return f
 }
 
-// A tracedWrite is what the request with the context of a trace leaves to the one without it.
-type tracedWrite struct {
-	slot      *slot
-	isInDoubt bool // a response was lost, or a proxy may have refused only the response
-}
-
 // takesContext asks only briefly, because a proxy may drop the question and still pass the write.
 func (c *Client) takesContext(ctx context.Context) bool {
 	if c.level.Load() == 0 {
@@ -108,18 +102,20 @@ func (c *Client) takesContext(ctx context.Context) bool {
 }
 
 // writeTraced sends build(true) if the write has the context of a trace, and the cluster takes that.
-// Otherwise it sends build(false).
-func (c *Client) writeTraced(ctx context.Context, isTraced bool, build func(hasContext bool) (*request, error), result any) error {
+// Otherwise it sends build(false). shared is nil unless the write may take the place of another.
+func (c *Client) writeTraced(ctx context.Context, isTraced bool, shared *ticket,
+	build func(hasContext bool) (*request, error), result any) error {
 	isTraced = isTraced && c.takesContext(ctx)
 	first, err := build(isTraced)
 	if err != nil {
 		return err
 	}
-	if isTraced {
-		first.traced = new(tracedWrite)
-		defer func() { c.slots.put(first.traced.slot) }()
+	t := shared
+	if t == nil && isTraced {
+		t = new(ticket)
+		defer t.close(c)
 	}
-	_, refusal := c.do(ctx, first, result)
+	refusal := t.do(ctx, c, first, result)
 	if !isTraced || refusal == nil || !mayBeDueToContext(refusal) {
 		return refusal
 	}
@@ -127,11 +123,10 @@ func (c *Client) writeTraced(ctx context.Context, isTraced bool, build func(hasC
 	if err != nil {
 		return err
 	}
-	if first.traced.isInDoubt { // with the same key and slot, the cluster applies only one of the two
-		plain.key, plain.traced = first.key, first.traced
-	}
-	if _, err = c.do(ctx, plain, result); first.traced.isInDoubt && errors.Is(err, ErrKeyReused) {
-		return giveUp(true, nil, refusal)
+	// The cluster remembers some of these refusals, so KEY_REUSED alone does not mean a success.
+	mayBeRemembered := shared == nil && !t.isInDoubt
+	if err = t.do(ctx, c, plain, result); mayBeRemembered && t.wasReused {
+		return refusal
 	}
 	return err
 }

@@ -130,7 +130,7 @@ func (q *Queue) findResult(ctx context.Context, id string) (Entry, error) {
 // commitWithResults commits a transaction with the results of the jobs that it acknowledges. It
 // leaves out a result that the cluster refuses.
 func (tx *Tx) commitWithResults(ctx context.Context, jobs []*Job) (Commit, error) {
-	whole := &Tx{client: tx.client, calls: tx.calls[:len(tx.calls):len(tx.calls)]}
+	whole := &Tx{client: tx.client, calls: tx.calls[:len(tx.calls):len(tx.calls)], ticket: tx.ticket}
 	for _, job := range jobs {
 		whole.CacheSet(job.queue.resultKey(job.ID), job.result, job.queue.results)
 	}
