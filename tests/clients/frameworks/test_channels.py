@@ -15,9 +15,11 @@ from asgiref.sync import async_to_sync
 from asgiref.testing import ApplicationCommunicator
 from channels.exceptions import ChannelFull, MessageTooLarge
 from channels.generic.websocket import AsyncWebsocketConsumer
+from conformance import proxy as faults
 from django.test import override_settings
 from insi.channels import ChannelLayer
 
+from fake_server import refusal
 from harness.wait import until
 
 from .conftest import PATIENCE
@@ -153,6 +155,13 @@ async def test_a_refused_message_leaves_no_queue(small_db):
     with pytest.raises(insi.StorageFull):
         await ChannelLayer(expiry=0.01).send("unread", {"data": bytes(140_000)})
     until(lambda: not list(small_db.queues()), "a sweep", PATIENCE)
+
+
+async def test_a_message_comes_once_although_a_full_node_has_refused_a_copy(db, firewall):
+    db.queue("asgi/worker").create()
+    firewall.on(faults.has("/queue/push"), faults.replace_answer(refusal(507, "STORAGE_FULL")))
+    await ChannelLayer().send("worker", {"n": 1})
+    assert db.queue("asgi/worker").length().ready == 1
 
 
 def test_a_sweep_keeps_a_message_that_arrives_meanwhile(db, monkeypatch):

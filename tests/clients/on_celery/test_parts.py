@@ -28,7 +28,7 @@ from insi.celery import _sources
 from insi.celery._fragments import Reassembler, publish_any_size
 from kombu.exceptions import OperationalError
 
-from fake_server import Answer
+from fake_server import Answer, refusal
 from harness.wait import until
 
 from .tasks import add, total
@@ -281,6 +281,48 @@ def test_a_command_of_a_task_fails_if_a_firewall_refuses_it_for_ever(proxy, make
     proxy.always(faults.has("/events"), faults.reply(Answer(403)))
     with pytest.raises(insi.BadResponse):
         make_app().control.revoke("id")
+
+
+@pytest.mark.parametrize("status", [404, 500])
+@pytest.mark.parametrize("path", ["/queue/push", "/events"])
+def test_a_message_whose_success_a_proxy_has_replaced_is_sent_once(
+    db, proxy, make_app, monkeypatch, path, status
+):
+    """The worker repeats it after 404, and kombu after 500."""
+    monkeypatch.setattr("insi.celery._retries._has_worker", True)
+    app = make_app()
+    app.send_task("first")
+    proxy.on(faults.has(path), faults.replace_answer(Answer(status, b"a page")), times=5)
+    proxy.requests.clear()
+    if path == "/events":
+        with app.producer_or_acquire() as producer:
+            exchange = kombu.Exchange("news", "fanout")
+            producer.publish("x", exchange=exchange, declare=[exchange], retry=True)
+    else:
+        app.send_task("second")
+        assert db.queue("celery").length().ready == 2
+    attempts = proxy.seen(faults.has(path))
+    assert len(attempts) == 6 and len({(one.key, one.slot, one.body) for one in attempts}) == 1
+
+
+def test_a_message_does_not_inherit_the_key_of_another_that_has_failed(db, proxy, make_app):
+    app = make_app()
+    proxy.on(faults.has("/queue/push"), faults.reply(Answer(413, b"a page")))
+    with pytest.raises(insi.BadResponse):
+        app.send_task("refused")
+    app.send_task("next")
+    assert [request.task for request in take_parts(app)] == ["next"]
+
+
+def test_a_push_of_a_large_callback_is_sent_once(db, proxy, make_app, monkeypatch):
+    app = make_app()
+    chord([add.s(1, 2)], total.s()).delay()
+    (part,) = take_parts(app)
+    monkeypatch.setattr("insi.celery._retries._has_worker", True)
+    proxy.on(faults.has("/queue/push"), faults.reply(refusal(400, "BATCH_TOO_LARGE")))
+    proxy.on(faults.has("/queue/push"), faults.replace_answer(Answer(404, b"a page")), times=5)
+    app.backend.mark_as_done(part.id, 3, part)
+    assert db.queue("celery").length().ready == 1
 
 
 def test_a_job_that_an_operator_brings_back_is_delivered_again(db):

@@ -4,7 +4,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-from . import errors
 from ._net.request import dumps, write_request
 from ._net.runtime import Coro
 from ._net.session import Reply, Session
@@ -18,15 +17,6 @@ _LEVEL = 8
 _MAX_HEADERS = 32
 _MAX_NAME_BYTES = 128
 _MAX_BYTES = 8192
-
-# Nothing was written, and the write may succeed without a trace's context.
-_MAY_BE_DUE_TO_CONTEXT = (
-    errors.BadRequest,
-    errors.PayloadTooLarge,
-    errors.QuotaExceeded,
-    errors.StorageFull,
-    errors.UpgradePending,
-)
 
 
 def _fits(headers: Mapping[str, str]) -> bool:
@@ -111,13 +101,8 @@ async def post_with_context(
     session: Session, path: str, encode: Callable[[bool], Coro[bytes]], is_traced: bool
 ) -> Reply:
     """Posts `encode(True)` if the cluster takes a trace's context, and else `encode(False)`."""
-    request = None
-    try:
-        if is_traced and await session.surely_supports(_LEVEL):
-            request = write_request(path, await encode(True))
-            request.plain_body = lambda: encode(False)
-            return await session.send(request)
-    except (errors.NoSuchCall, *_MAY_BE_DUE_TO_CONTEXT):
-        if request and not request.plain_body:
-            raise
-    return await session.send(write_request(path, await encode(False)))
+    has_context = is_traced and await session.surely_supports(_LEVEL)
+    request = write_request(path, await encode(has_context))
+    if has_context:
+        request.plain_body = lambda: encode(False)
+    return await session.send(request)

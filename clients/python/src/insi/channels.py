@@ -35,6 +35,7 @@ from ._adapters.common import (
     in_parts,
     list_keys,
     warn_of_options,
+    with_ticket,
 )
 from ._background import is_fatal
 from ._jobs.queue import DEFAULT_LEASE
@@ -42,6 +43,7 @@ from ._net.fork import may_start_threads
 from ._net.outages import wait_out
 from ._net.runtime import T, log, now
 from ._net.session import backoff
+from ._net.ticket import Ticket
 from ._net.url import hide, parse
 from ._values import Duration
 from ._waiting import aligned_wait
@@ -526,7 +528,8 @@ class ChannelLayer(BaseChannelLayer):
             return False
         job = msgpack.packb([time.time() + self.expiry, data])
         try:
-            sweeper.with_space(db, lambda: queue.push(job))
+            with contextlib.closing(Ticket("/queue/push", repeats=True)) as ticket:
+                sweeper.with_space(db, lambda: with_ticket(db, ticket).queue(queue.name).push(job))
         except FULL:
             sweeper.leave(queue)  # the push may have created it
             raise

@@ -10,6 +10,7 @@ from urllib.parse import quote
 
 from .. import _client, errors
 from .._net.runtime import T, log, now
+from .._net.ticket import Ticket
 from .._net.url import Location, hide
 from .._sync import Client, connect
 from .._values import Duration, seconds
@@ -23,6 +24,11 @@ _DAY = 24 * 3600
 _REFUSAL_AGE = 5.0  # after this many seconds, a TTL that was too long is tried again
 _CONNECT_OPTIONS = inspect.signature(connect).parameters.keys() - {"endpoints"}
 _DATABASE_OPTIONS = {"db", "CACHE_REDIS_DB", "CACHE_REDIS_URL", "redis_db", "broker_vhost"}
+
+
+def with_ticket(db: Client, ticket: Ticket) -> Client:
+    """A short-lived client, on which a write may be repeated after any error. Do not close it."""
+    return Client(_client.Client(db._inner._session.with_ticket(ticket)))
 
 
 class Cluster:

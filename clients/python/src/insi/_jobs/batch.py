@@ -9,6 +9,7 @@ from typing import Any, Literal, Unpack
 from .. import errors
 from .._net.request import dumps
 from .._net.session import Session
+from .._net.ticket import Ticket
 from .._tx import NEEDS_BATCH, AnyQueue, Call, PartOptions, TxBuilder, commit
 from .._values import Duration, HasValue, Json, Value, decode, several
 
@@ -91,16 +92,17 @@ class _Pushes:
         self._bytes += size
 
     async def flush(self) -> None:
-        while calls := self._calls[: self._most]:
-            try:
-                await commit(self._session, calls)
-            except (errors.BatchTooLarge, errors.PayloadTooLarge):
-                if len(calls) == 1:
-                    raise
-                self._most = len(calls) // 2
-            else:
-                self.sent += len(calls)
-                del self._calls[: len(calls)]
+        with contextlib.closing(Ticket("/transaction", repeats=False)) as ticket:
+            while calls := self._calls[: self._most]:
+                try:
+                    await commit(self._session.with_ticket(ticket), calls)
+                except (errors.BatchTooLarge, errors.PayloadTooLarge):
+                    if len(calls) == 1:
+                        raise
+                    self._most = len(calls) // 2
+                else:
+                    self.sent += len(calls)
+                    del self._calls[: len(calls)]
         self._bytes = 0
 
 

@@ -27,6 +27,8 @@ class _Call:
     deadline: float
     outcome: Mailbox[Answer | NetworkError | bool]
     """True asks the caller to send the call itself."""
+    was_refused: bool = False
+    """Its pipeline was refused as a whole."""
 
 
 class Batcher:
@@ -49,6 +51,7 @@ class Batcher:
             call = _Call(request.as_item(), now() + timeout, self._runtime.mailbox())
             if answer := await self._wait(call, post):
                 return answer
+            request.was_refused |= call.was_refused
             timeout = max(call.deadline - now(), 0.001)
         turn = object()
         try:
@@ -164,6 +167,8 @@ class Batcher:
                 timeout = max(max(call.deadline for call in calls) - now(), 0.001)
                 answer = await post(self._endpoint, pipeline, True, timeout)
                 outcomes = self._split(answer, len(calls))
+                for call in calls:
+                    call.was_refused = answer.status != 200
             except Exception as error:  # noqa: BLE001 (each caller raises it)
                 outcomes = [_own_failure(error) for _ in calls]
             self._in_flight.discard(turn)

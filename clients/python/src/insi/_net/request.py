@@ -22,6 +22,15 @@ _ABOUT_THE_REQUEST = (400, 413, 414, 431)  # other endpoints would refuse it, to
 _OPTIONAL = ("/healthz", "/ping", "/readyz")  # a proxy may hide these, and pass all other paths
 # The server refuses these in a pipeline.
 _ALONE = ("/admin/", "/alias/", "/blob", "/healthz", "/join", "/lock/acquire", "/queue/pop")
+# The write may succeed without a trace's context.
+_MAY_BE_DUE_TO_CONTEXT = (
+    errors.BadRequest,
+    errors.NoSuchCall,
+    errors.PayloadTooLarge,
+    errors.QuotaExceeded,
+    errors.StorageFull,
+    errors.UpgradePending,
+)
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 _QUOTED = [quote(bytes([byte])) for byte in range(256)]  # a table is faster than `quote`
 
@@ -65,12 +74,16 @@ class Request:
     """A node before 0.4.0 ignores its bounds, so only the answer to a strict request counts."""
     may_be_written: bool = False
     """An attempt has had an unknown outcome."""
+    was_refused: bool = False
+    """An attempt was refused, by anybody. A proxy may have got a copy of it applied."""
     may_share: bool = False
     """Its attempts may be batched."""
     on_refusal: Callable[[errors.Error], Coro[bool]] | None = None
     """Gets the error before the call fails, and may let it continue with the same key and slot."""
     plain_body: Callable[[], Coro[bytes]] | None = None
     """Makes the body without a trace's context. It is None once that has replaced `body`."""
+    may_be_plain: bool = False
+    """The cluster may have the other body under its key, from an earlier request."""
     on_move: OnMove = None
     """Gets the silent endpoint that the client has left. The attempt there then stays open."""
 
@@ -226,6 +239,7 @@ class Failures:
     def add_answer(self, endpoint: str, answer: Answer, error: errors.Error) -> None:
         request, status = self._request, answer.status
         is_open = _leaves_outcome_open(error, answer)
+        request.was_refused |= not isinstance(error, errors.KeyReused)
         self._may_blame_batch = is_open and request.may_share
         if is_open:
             request.may_be_written |= request.writes
@@ -281,11 +295,17 @@ class Failures:
         is_early = self._refused_attempts < _ATTEMPTS_AT_PROXIES and not self._is_wary
         return are_of_proxies and is_early and self._request.is_idempotent and self._can_repeat()
 
+    def may_pass_without_context(self, error: errors.Error) -> bool:
+        """A proxy has a limit of its own, and may dislike a visitor's baggage."""
+        if isinstance(error, errors.KeyReused):
+            return self._request.may_be_plain
+        if isinstance(error, errors.BadResponse):
+            return error._status >= 400
+        return isinstance(error, _MAY_BE_DUE_TO_CONTEXT)
+
     def may_hide_success(self, error: errors.Error) -> bool:
-        """Whether a proxy may have refused only a response, and `error` does not rule that out."""
-        if isinstance(error, errors.PayloadTooLarge | errors.StorageFull):  # nodes may differ
-            return self._refused_attempts > 0
-        return isinstance(error, errors.BadResponse) and error._status >= 400
+        """Whether a proxy may have refused only a response."""
+        return self._refused_attempts > 0 or isinstance(error, errors.BadResponse)
 
     def _can_repeat(self) -> bool:
         request = self._request
