@@ -39,6 +39,7 @@ struct failover {
     bool may_be_disconnected; /* the only server's connection may be dead: leave time to redial */
     bool is_repeated;         /* the write may have happened, so its request must stay the same */
     bool has_waited;          /* the wait is over, so call->without_wait replaces body */
+    bool was_refused;         /* an attempt was refused, but a proxy may have had a copy applied */
     bool has_moved;           /* insic has broken off an attempt of this round early */
 
     /* indexes of targets */
@@ -201,7 +202,7 @@ static bool failover_learn_level(struct failover *failover, struct client_attemp
         return false;
     json_t *json = http_answer_json(&attempt->answer);
     bool is_waiting = json_is_false(json_object_get(json, "level_known"));
-    level->is_known = attempt->answer.status == 200 && !is_waiting;
+    level->is_known = attempt->answer.status == 200 && json_is_object(json) && !is_waiting;
     level->number = json_integer_value(json_object_get(json, "level"));
     level->is_checked_there = is_waiting;
     if (attempt->answer.status != 200 || !json_is_object(json)) {
@@ -288,11 +289,12 @@ static bool failover_slot_is_refused(const struct failover *failover,
             failover_is_refusal(attempt, 503, "UPGRADE_PENDING"));
 }
 
-static void failover_learn_from(const struct failover *failover,
-                                const struct client_attempt *attempt)
+static void failover_learn_from(struct failover *failover, const struct client_attempt *attempt)
 {
     struct client *client = failover->client;
     client->has_slots |= attempt->answer.level >= SLOTS_LEVEL;
+    failover->was_refused |=
+        attempt->error == 0 && !failover_is_refusal(attempt, 422, "KEY_REUSED");
     if (!failover_slot_is_refused(failover, attempt))
         return;
     client->slot.owner = 0;
@@ -459,12 +461,16 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
         return;
     }
     bool can_move = left > 1 && (!failover_writes(failover) || request.key || call->may_abandon);
+    const struct client_level *level = &client->levels[attempt->target - client->targets.list];
+    /* A proxy that hides the level may also hide a success, and the next server gets the key. */
+    if (!level->is_known && failover->key[0])
+        request.key = failover->key;
     uint64_t sent_ms = clock_boot_ms();
     bool has_moved = failover_request(failover, request, attempt, can_move);
     if (has_moved && call->is_leased && !call->without_wait) /* the call begins its wait again */
         failover->deadline_ms += failover_least(clock_boot_ms() - sent_ms, call->hold_ms);
     /* A server that does not know its level yet may be too old for a field that the call needs. */
-    bool has_level = client->levels[attempt->target - client->targets.list].number >= call->level;
+    bool has_level = level->number >= call->level;
     if (call->is_by_user && has_level && attempt->error == 0 && attempt->answer.status == 400)
         failover_try_leniently(client, &request, attempt);
     failover_learn_from(failover, attempt);
@@ -715,6 +721,34 @@ static void failover_run(struct failover *failover, struct failover_round *round
         failover_repeat(failover, round);
 }
 
+/* One node may refuse a copy that another has applied, so UPGRADE_PENDING alone proves nothing. */
+static bool failover_has_lost_slots(struct client *client)
+{
+    struct failover_round round;
+    const struct client_level *level = failover_ask_level(client, &round);
+    failover_round_fini(&round);
+    return level && level->is_known && level->number < SLOTS_LEVEL;
+}
+
+/* Sends a write whose slot was refused under a new key, if no server can have applied it. */
+static void failover_replace_slot(struct failover *failover, struct failover_round *round)
+{
+    struct client_attempt *refused = round->counts;
+    if (refused->answer.status == 503 && !failover_has_lost_slots(failover->client))
+        return;
+    if (refused->answer.status == 422 && failover->was_refused) {
+        refused->error = E_OUTCOME_UNKNOWN;
+        snprintf(refused->answer.problem, sizeof(refused->answer.problem),
+                 "a clone of this machine has used its slot");
+        return;
+    }
+    failover_round_fini(round);
+    failover_make_name(failover->key);
+    failover->slot[0] = '\0';
+    failover->has_chosen = false;
+    failover_run(failover, round);
+}
+
 void failover_send(struct client *client, const struct call *call, const struct buf *body,
                    const struct condition_checks *checks, struct failover_round *round)
 {
@@ -732,13 +766,8 @@ void failover_send(struct client *client, const struct call *call, const struct 
     failover.may_be_disconnected = has_one_connection && !call->is_urgent && call->hold_ms == 0;
     client->has_called = true;
     failover_run(&failover, round);
-    if (failover_slot_is_refused(&failover, round->counts)) { /* no attempt was in doubt */
-        failover_round_fini(round);
-        failover_make_name(failover.key);
-        failover.slot[0] = '\0';
-        failover.has_chosen = false;
-        failover_run(&failover, round);
-    }
+    if (failover_slot_is_refused(&failover, round->counts)) /* no response was lost */
+        failover_replace_slot(&failover, round);
     http_leave_line(client->http);
 }
 

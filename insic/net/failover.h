@@ -13,7 +13,8 @@
  * also keeps writes away from a server that is frozen.
  *
  * From level 4 on such a write also takes the client's slot, so that it uses up no key. A call
- * chooses once, at its first request: a repetition in the other form could be applied again.
+ * chooses once, at its first request: a repetition in the other form could be applied again. It
+ * takes a new key only if its first response shows a clone, or if a restore has lowered the level.
  *
  * A single endpoint may be a load balancer, and the node behind a kept connection may have died. So
  * that connection does not get all the time, and an urgent call does not use it.

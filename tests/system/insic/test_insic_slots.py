@@ -1,6 +1,6 @@
 """From level 4 on, insic's writes take a slot, and still happen at most once."""
 
-from fake_server import DROP, FakeServer, answer, refusal
+from fake_server import DROP, Answer, FakeServer, answer, refusal
 from harness.client import expect
 from harness.wait import until
 
@@ -43,6 +43,23 @@ def test_after_a_restore_to_a_lower_level_writes_take_keys_again(insic):
     with FakeServer(respond=respond, level=4) as server:
         assert insic.at(server, *DELETE).status == 0
     assert [slot is not None for slot in slots(server)] == [True, False]
+
+
+def test_a_write_takes_no_new_key_if_only_one_node_lacks_a_level(insic):
+    """A proxy may have sent a copy to another node."""
+    with FakeServer(PENDING, LAST, level=4) as server:
+        run = insic.at(server, *DELETE)
+    assert run.status == 1 and "UPGRADE_PENDING" in run.error and len(server.asked) == 1
+
+
+def test_a_write_has_its_key_although_a_proxy_hides_the_level(insic):
+    page = Answer(404, b"<html>")
+    with FakeServer(page, page) as hidden, FakeServer(LAST, level=4) as server:
+        hidden.health = page
+        urls = f"{hidden.url},{server.url}"
+        assert insic("--endpoint", urls, "--key", "insi_" + "k" * 43, *DELETE).status == 0
+    assert hidden.last.method == "POST"
+    assert hidden.last.headers["idempotency-key"] == server.last.headers["idempotency-key"]
 
 
 def test_a_write_in_doubt_keeps_its_slot_after_a_restore(insic):
