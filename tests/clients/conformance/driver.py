@@ -204,8 +204,8 @@ class Driver:
                 self.errors.append(message["error"]["message"])
             self.calls.pop(message["id"]).end(message)
 
-    def send(self, message):
-        line = json.dumps(message, default=encode).encode() + b"\n"
+    def send(self, *messages):
+        line = b"".join(json.dumps(one, default=encode).encode() + b"\n" for one in messages)
         timing.note_fields(line)
         try:
             with self.sending:
@@ -221,6 +221,14 @@ class Driver:
             self.clients.remove(on)
         self.send({"id": call.id, "op": op, "args": arguments} | ({"on": on} if on else {}))
         return call
+
+    def start_burst(self, requests):
+        """Starts calls that reach the driver at once. Each request is (on, op, arguments)."""
+        calls = [Call(self, next(self.numbers), op, None) for _, op, _ in requests]
+        self.calls.update({call.id: call for call in calls})
+        pairs = zip(calls, requests, strict=True)
+        self.send(*({"id": c.id, "on": on, "op": op, "args": args} for c, (on, op, args) in pairs))
+        return calls
 
     def connect(self, **arguments):
         if token := arguments.get("token"):

@@ -13,7 +13,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import NAMES, PATIENCE, also_green
-from .proxy import at_level, drop_answer, has, is_write, reply
+from .proxy import at_level, drop_answer, has, is_write, replace_answer, reply
 from .test_fan_out import PART, check, fan_out, insic_work
 from .test_jobs import LEASE
 from .test_rate_limits import LIMIT, TOO_OLD, names
@@ -201,6 +201,14 @@ def test_push_many_shrinks_transactions_that_are_too_large(db, api, proxy, statu
     parts = list(map(str, range(700)))
     assert batch("batch.push_many", queue=jobs, parts=parts) == len(parts)
     assert ready_values(api) == parts and len({sent.body for sent in proxy.seen(is_large)}) == 4
+
+
+def test_push_many_does_not_repeat_parts_that_another_node_has_taken(db, api, proxy):
+    batch, jobs, _ = begin(db)
+    jobs("queue.create")
+    proxy.on(has_parts, replace_answer(answer(413, error_type="PAYLOAD_TOO_LARGE", message="no")))
+    batch.fails("batch.push_many", "OutcomeUnknown", queue=jobs, parts=list("abcd"))
+    assert ready_values(api) == list("abcd")
 
 
 def test_push_many_does_not_claim_that_nothing_was_written(connect, proxy):

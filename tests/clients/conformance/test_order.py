@@ -13,8 +13,20 @@ from harness.wait import until
 
 from . import reading
 from .driver import NAMES, PATIENCE
-from .proxy import at_level, delay, drop_answer, has, hold, is_write, reply, without_header
+from .proxy import (
+    at_level,
+    delay,
+    drop_answer,
+    has,
+    hold,
+    is_write,
+    replace_answer,
+    reply,
+    without_header,
+)
+from .test_firewalls import SCRIPT, has_script
 from .test_job_features import queue_of
+from .test_refusals import page
 from .test_storm import JOBS
 from .test_warnings import warnings
 
@@ -117,6 +129,57 @@ def test_pushes_with_one_key_keep_the_order_of_their_calls(db, proxy):
     ids = [push.result() for push in pushes]
     items = queues[0]("queue.items") + queues[0]("queue.items", state="blocked")
     assert [(item["id"], item["value"]) for item in items] == list(zip(ids, values, strict=True))
+
+
+def push_burst(db, jobs, values):
+    """Returns the calls when they have ended."""
+    pushes = [(jobs, "queue.push", {"value": value, "order_key": "k"}) for value in values]
+    calls = db.driver.start_burst(pushes)
+    assert all(call.ended.wait(PATIENCE) for call in calls)
+    return calls
+
+
+def values_in_line(jobs):
+    return [value for _, value in shown(jobs, "ready") + shown(jobs, "blocked")]
+
+
+@unawaited
+@pytest.mark.parametrize("status", [400, 403, 406, 413])
+@pytest.mark.parametrize("place", [0, 5])
+def test_a_push_that_a_firewall_refuses_fails_alone(db, proxy, status, place):
+    jobs, values = queue_of(db), list("abcdefgh")
+    jobs("queue.create")
+    proxy.always(has_script, reply(page(status)))
+    pushes = push_burst(db, jobs, [*values[:place], SCRIPT, *values[place:]])
+    pushes.pop(place).error("BadResponse")
+    assert all(push.result() for push in pushes) and values_in_line(jobs) == values
+
+
+@unawaited
+@pytest.mark.parametrize("status", [403, 404, 413, 429])
+def test_pushes_whose_success_a_proxy_has_replaced_are_not_made_again(connect, proxy, status):
+    db = connect(endpoints=proxy.urls[:1])
+    jobs = queue_of(db)
+    jobs("queue.create")
+    proxy.on(is_push, replace_answer(page(status)), times=4)
+    push_burst(db, jobs, "abcdefgh")
+    assert values_in_line(jobs) == list("abcdefgh")
+
+
+@unawaited
+def test_pushes_pass_a_proxy_that_lacks_the_path_of_transactions(db, proxy):
+    jobs = queue_of(db)
+    proxy.always(lambda request: request.call == "/transaction", reply(page(404)))
+    assert all(push.result() for push in push_burst(db, jobs, "abcdefgh"))
+    assert values_in_line(jobs) == list("abcdefgh")
+
+
+@unawaited
+def test_pushes_fill_a_queue_up_to_its_length(db):
+    jobs = queue_of(db, max_length=3)
+    pushes = push_burst(db, jobs, "abcdefgh")
+    assert {push.error("QuotaExceeded").call for push in pushes[3:]} == {None}
+    assert values_in_line(jobs) == list("abc")
 
 
 @unawaited

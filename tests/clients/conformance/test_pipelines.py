@@ -14,8 +14,8 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import PATIENCE, also_green
-from .proxy import cut_answer, drop_answer, has, hold, is_any, reply, swallow
+from .driver import NAMES, PATIENCE, also_green
+from .proxy import cut_answer, drop_answer, has, hold, is_any, replace_answer, reply, swallow
 from .test_jobs import EFFECT, wait_empty
 
 BURST = 16
@@ -310,3 +310,21 @@ def test_a_node_without_the_path_gets_calls_one_by_one(db, api, proxy, answer):
     expect_each_once(api, sums + jam.results(calls))
     assert len(proxy.pipelines) == asked, "the client has not remembered the node"
     assert len({request.node for request in proxy.seen()}) == 1, "it has left the node"
+
+
+@pytest.mark.parametrize("name", sorted(set(NAMES) - {"go"}))
+def test_the_calls_of_a_refused_pipeline_take_no_new_slots(db, proxy):
+    """The proxy has passed it on, and a clone of the machine has then used their slots."""
+    proxy.on_pipeline(replace_answer(Answer(404, b"<html>")))
+
+    def is_repeated(request):
+        first = proxy.pipelines[0].calls if proxy.pipelines else []
+        return request.key in [call.key for call in first]
+
+    proxy.always(is_repeated, reply(refusal(422, "KEY_REUSED")))
+    jam = Jam(proxy)
+    calls = jam.pile_up(adding(db))
+    jam.is_over.set()
+    assert all(call.ended.wait(PATIENCE) for call in calls)
+    failed = [call.error("OutcomeUnknown") for call in calls if "error" in call.reply]
+    assert len(failed) == len(proxy.pipelines[0].calls)

@@ -12,8 +12,9 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import FORKING, NAMES, PATIENCE
+from .driver import FORKING, INSIC, NAMES, PATIENCE
 from .proxy import Broken, at_level, drop_answer, has, hold, is_write, reply
+from .test_refusals import page
 
 is_add = has("/atomic/add")
 
@@ -123,6 +124,20 @@ def test_a_write_that_a_clone_has_overtaken_has_an_unknown_outcome(db, api, prox
     assert add(db) == "3"
     first, *_, last = proxy.seen(is_add)
     assert slot_of(last)[0] != slot_of(first)[0]
+
+
+@pytest.mark.also_insic
+@pytest.mark.parametrize("name", [name for name in (*NAMES, INSIC) if name != "go"])
+def test_so_has_one_whose_success_a_proxy_has_replaced(db, api, proxy):
+    async def overtake(connection, request):
+        await connection.forward(request)
+        await asyncio.to_thread(write_as_clone, api, proxy)
+        await connection.respond(request, page(404))
+
+    learn_level(db)
+    proxy.on(is_add, overtake)
+    db.fails("counter.add", "OutcomeUnknown", key="n", amount="1")
+    assert reading.counter(api, "n") == 2
 
 
 @pytest.mark.also_insic

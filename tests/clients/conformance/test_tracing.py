@@ -13,7 +13,18 @@ from harness.quotas import limit, use
 from harness.wait import until
 
 from .driver import NAMES, PATIENCE
-from .proxy import Connection, Request, at_level, drop_answer, has, is_probe, reply, reset, swallow
+from .proxy import (
+    Connection,
+    Request,
+    at_level,
+    drop_answer,
+    has,
+    is_probe,
+    replace_answer,
+    reply,
+    reset,
+    swallow,
+)
 from .runs import Player, sleep, step
 from .test_headers import FULL, writes
 from .test_job_features import queue_of
@@ -247,6 +258,23 @@ def test_a_refusal_that_hides_a_success_does_not_double_a_write(db, proxy, api, 
         call = target.start(op, **arguments)
         assert call.ended.wait(PATIENCE) and len(headers_of(api)) == count
         call.error("OutcomeUnknown")
+
+
+@pytest.mark.extra
+def test_the_refusal_of_one_copy_does_not_double_a_write(db, proxy, api):
+    jobs = queue_of(db)
+    jobs("queue.create")
+    proxy.on(is_traced, replace_answer(refusal(507, "STORAGE_FULL")))
+    jobs.fails("queue.push", "StorageFull", value="v")
+    assert len(headers_of(api)) == 1
+
+
+@pytest.mark.extra
+def test_a_traced_write_reports_a_refusal_that_the_cluster_remembers(db, api):
+    expect(api.set("log", "x" * (half := 2_200_000)), 200)
+    calls = [{"op": "publish", "topic": "t", "data": 1}]
+    calls += [{"op": "append", "key": "log", "value": "x" * half}]
+    assert db.fails("tx", "ValueTooLarge", calls=calls).call == 1
 
 
 @pytest.mark.extra

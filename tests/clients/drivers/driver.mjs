@@ -360,7 +360,8 @@ const OPERATIONS = {
   "lock.lost": (lock) => lock.lost.aborted,
   "lock.release": (lock) => lock.release(),
 
-  publish: (db, a) => db.publish(a.topic, eventIn(a), { headers: a.headers, ...followUp(a) }),
+  publish: (db, a) =>
+    db.publish(a.topic, eventIn(a), { headers: a.headers, ordered: a.ordered, ...followUp(a) }),
   async subscribe(db, a, id) {
     for await (const event of db.subscribe(a.topic, { after: a.after, signal: signalOf(id) })) {
       const item = event.type === "gap" ? { gap: true } : eventOut(event);
