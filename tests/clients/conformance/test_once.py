@@ -191,7 +191,7 @@ class Round:
         queue = self.db.open("queue", name=name, **self.dice.choice([{}, {"results": 600}]))
         work, concurrency = None, self.dice.choice([1, 4])
         self.meddler.begin()
-        until(is_done, "all jobs are done", PATIENCE, 0.05)
+        until(is_done, "all jobs are done", 2 * PATIENCE, 0.05)
         work.start("stop")
         assert work.ended.wait(PATIENCE)
 

@@ -135,9 +135,10 @@ def test_so_has_one_whose_success_a_proxy_has_replaced(db, api, proxy):
         await connection.respond(request, page(404))
 
     learn_level(db)
+    add(db)
     proxy.on(is_add, overtake)
     db.fails("counter.add", "OutcomeUnknown", key="n", amount="1")
-    assert reading.counter(api, "n") == 2
+    assert reading.counter(api, "n") == 3
 
 
 @pytest.mark.also_insic
