@@ -34,9 +34,10 @@ type modelWrite struct {
 
 	applied     int
 	hasReturned bool
+	laterFrom   int         // the id of the first write that has begun after that
 	isRefused   bool        // its caller was told that nothing was written
 	isMisled    bool        // it has seen only refusals, which would mislead a single call, too
-	isOrdered   bool        // it must not be applied after a later write of its caller and key
+	isOrdered   bool        // it must not be applied after a later write of its key
 	successor   *modelWrite // without merging, this write takes its slot
 }
 
@@ -62,14 +63,16 @@ type modelFlight struct {
 	endpoint int
 	due      time.Time
 	isSlow   bool // so that later pipelines overtake it
-	isCut    bool
+	isCut    bool // the attempt in flight
+	wasCut   bool // any attempt
 
 	// The judge uses only what the client has seen.
 	responses []string
-	isFree    bool // the invariant lets the calls take new keys
-	isUnknown bool // a single call would be
-	asked     map[int]bool
-	refusals  int // in a row, by the endpoints of asked
+	isFree    bool         // the invariant lets the calls take new keys
+	isUnknown bool         // a single call would be
+	isLost    bool         // the first attempt has had an unknown outcome
+	refusing  map[int]bool // the endpoints that have given a lasting refusal
+	refusals  int
 	judged    map[*modelWrite]bool
 }
 
@@ -84,6 +87,7 @@ type model struct {
 	random  *rand.Rand
 	plant   string // a deliberate fault
 	now     time.Time
+	pace    int     // a step takes less than 2^pace ms
 	weather []error // for each endpoint, how it fails for a while; nil if it does not
 
 	client  *Client
@@ -103,7 +107,7 @@ func newModel(seed uint64, plant string, seen map[string]int) *model {
 	c.level.Store(level12)
 	c.merger.doubts = doubts{}
 	return &model{random: rand.New(rand.NewPCG(seed, 0)), plant: plant, now: time.Unix(1e9, 0), client: c,
-		weather: make([]error, endpoints), records: map[string]modelRecord{}, seen: seen}
+		pace: 9 + int(seed%7), weather: make([]error, endpoints), records: map[string]modelRecord{}, seen: seen}
 }
 
 func (m *model) chance(percent int) bool { return m.random.IntN(100) < percent }
@@ -198,9 +202,9 @@ func (m *model) apply(w *modelWrite) {
 		m.seen["a write is applied after it was given up"]++
 	}
 	for _, later := range m.writes[w.id+1:] {
-		isProtected := w.isOrdered || later == w.successor
-		overtook := later.caller == w.caller && later.subject == w.subject && later.applied > 0
-		m.expectOf(w, !isProtected || !overtook, "was applied after a later write of its caller and key")
+		isProtected := w.isOrdered && w.hasReturned && later.id >= w.laterFrom || later == w.successor
+		overtook := later.subject == w.subject && later.applied > 0
+		m.expectOf(w, !isProtected || !overtook, "was applied after a later write of its key")
 	}
 }
 
@@ -310,8 +314,9 @@ func (m *model) beginSome(writes ...*modelWrite) {
 
 func (m *model) merge(writes []*modelWrite) {
 	f := &modelFlight{writes: writes, isSlow: m.chance(50), slot: m.client.merger.lanes[0].slots.take("/pipeline"),
-		asked: map[int]bool{}, judged: map[*modelWrite]bool{}}
-	f.p = &merged{doubts: m.client.merger.doubts, endpoints: len(m.weather), patience: attemptTimeout, wake: make(chan struct{}, 1)}
+		refusing: map[int]bool{}, judged: map[*modelWrite]bool{}}
+	f.p = &merged{doubts: m.client.merger.doubts, endpoints: len(m.weather), patience: attemptTimeout,
+		firstCut: earliestCut, wake: make(chan struct{}, 1)}
 	for _, w := range writes {
 		r := &request{path: "/set", body: []byte("{}"), subjects: []subject{w.subject}, deadline: m.now.Add(modelTimeout)}
 		w.call = &mergedCall{request: r, began: m.now, patience: time.Second, done: make(chan struct{})}
@@ -329,7 +334,7 @@ func (m *model) sendAlone(w *modelWrite) {
 }
 
 func (m *model) finish(w *modelWrite, err error) {
-	w.hasReturned, m.callers[w.caller] = true, nil
+	w.hasReturned, w.laterFrom, m.callers[w.caller] = true, len(m.writes), nil
 	w.isRefused = err != nil && !errors.Is(err, ErrOutcomeUnknown)
 	if w.slot.note("/set", !w.isRefused, err); w.slot != nil && w.isRefused && m.plant == "a refusal frees a slot" {
 		w.slot.stuckAt = ""
@@ -386,8 +391,8 @@ func (m *model) wakeCallers() {
 // ---- pipelines ----
 
 func (m *model) attempt(f *modelFlight) {
-	f.endpoint = m.client.index(m.client.untried(m.random.Uint64N(12), f.p.tried)) // other calls move the client
-	body, limit := f.p.begin(m.now, func() { f.isCut = true })
+	f.endpoint = m.client.index(m.client.untried(m.random.Uint64N(12), f.p.round)) // other calls move the client
+	body, limit := f.p.begin(m.now, func() { f.isCut, f.wasCut = true, true })
 	if m.judge(f); body == nil {
 		return
 	}
@@ -423,7 +428,7 @@ func (m *model) conclude(f *modelFlight, hasFaults bool) {
 	case r.refusal != nil:
 		m.fail(f, r.refusal)
 	default:
-		f.isFree, f.responses, f.refusals = true, append(f.responses, "200"), 0
+		f.isFree, f.responses = true, append(f.responses, "200")
 		f.isUnknown = f.isUnknown || slices.ContainsFunc(r.results, func(one callResult) bool { return one.Status == 503 })
 		f.p.answered(r.results)
 	}
@@ -439,7 +444,9 @@ func (m *model) fail(f *modelFlight, failure error) {
 	if f.responses = append(f.responses, failure.Error()); isRefusal {
 		f.responses[len(f.responses)-1] = fmt.Sprint(refusal.Status, " ", string(refusal.Code))
 	}
-	if !isFirst {
+	if isFirst {
+		f.isLost = delivered
+	} else {
 		m.countRefusal(f, failure)
 	}
 	f.p.failed(m.now, f.endpoint, delivered, failure)
@@ -448,20 +455,21 @@ func (m *model) fail(f *modelFlight, failure error) {
 	}
 }
 
-// countRefusal gives up the order of a pipeline's writes once no endpoint lets the client stop a copy.
+// countRefusal gives up the order of a pipeline's writes once the endpoints do not let the client stop a copy.
+// After a lost attempt, all must have refused since the last other failure.
 func (m *model) countRefusal(f *modelFlight, failure error) {
-	refusal, isRefusal := failure.(*Error)
-	if isRefusal && (!refusal.isTemporary() || refusal.Code == ErrUpgradePending) {
+	if isLastingRefusal(failure) {
 		f.refusals++
-		f.asked[f.endpoint] = true
-	} else if failure != errModelDown {
+		f.refusing[f.endpoint] = true
+	} else if f.isLost {
 		f.refusals = 0
-		clear(f.asked)
-	} else if !f.isUnknown {
-		f.asked[f.endpoint] = true
+		clear(f.refusing)
 	}
-	if f.refusals >= 3 && len(f.asked) == len(m.weather) {
-		m.seen["each endpoint refuses a pipeline in doubt"]++
+	isOld := m.now.Sub(f.p.calls[0].began) >= attemptTimeout
+	byAll := f.refusals >= 3 && len(f.refusing) == len(m.weather) && (isOld || !f.wasCut)
+	byMost := 2*len(f.refusing) > len(m.weather) && isOld && !f.isLost
+	if byAll || byMost && f.refusals >= 2 {
+		m.seen["the endpoints refuse a pipeline in doubt"]++
 		for _, w := range f.writes {
 			w.isOrdered = false
 		}
@@ -479,6 +487,8 @@ func (m *model) plantFault(f *modelFlight, failure error) {
 		m.plant == "a doubt after refusals ends with the last caller" && p.waiting == 0 && !f.isUnknown:
 		p.abandon(nil)
 	case m.plant == "the first refusal ends the wait" && f.refusals > 0:
+		p.openGate()
+	case m.plant == "refusals end the wait soon after a cut" && p.isRefused():
 		p.openGate()
 	case m.plant == "a bare attempt has no unknown outcome" && len(f.responses) > 1 && p.stage == stageBare:
 		p.isUnknown = false
@@ -556,8 +566,19 @@ func (m *model) step() {
 		if f := oneOf(m, m.flights...); !f.isSlow || m.chance(10) {
 			m.advance(f, true)
 		}
+	case draw < 58 && len(m.flights) > 0: // refusals come much faster than anything else
+		f := oneOf(m, m.flights...)
+		for steps := m.random.IntN(20); steps > 0 && f.p.stage != stageOver; steps-- {
+			m.advance(f, true)
+			m.pass(firstPause)
+		}
 	case draw < 70 && w != nil && w.slot != nil:
 		m.serve(w.request, true)
+		for _, r := range slices.Clone(m.network) { // this is the worst moment for a stuck copy
+			if r.isMerged && r.writes[0].flight.request != r && m.chance(50) {
+				m.serve(r, true)
+			}
+		}
 	case draw < 70:
 	case draw < 75 && len(m.network) > 0:
 		r := oneOf(m, m.network...)
@@ -576,7 +597,7 @@ func (m *model) step() {
 	case draw < 91:
 		m.changeWeather()
 	default:
-		m.pass(time.Millisecond << m.random.IntN(15))
+		m.pass(time.Millisecond << m.random.IntN(m.pace))
 	}
 	m.wakeCallers()
 }
