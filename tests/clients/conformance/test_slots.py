@@ -12,7 +12,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import FORKING, INSIC, NAMES, PATIENCE
+from .driver import FORKING, NAMES, PATIENCE
 from .proxy import Broken, at_level, drop_answer, has, hold, is_write, reply
 from .test_refusals import page
 
@@ -127,7 +127,6 @@ def test_a_write_that_a_clone_has_overtaken_has_an_unknown_outcome(db, api, prox
 
 
 @pytest.mark.also_insic
-@pytest.mark.parametrize("name", [name for name in (*NAMES, INSIC) if name != "go"])
 def test_so_has_one_whose_success_a_proxy_has_replaced(db, api, proxy):
     async def overtake(connection, request):
         await connection.forward(request)
