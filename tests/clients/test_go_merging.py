@@ -16,7 +16,7 @@ from harness.archives import Archive
 from harness.client import expect
 from harness.rescue import HISTORY, rescue_node, wait_history
 
-RELEASES = os.environ.get("INSI_RELEASES", "").split()  # their folders, by level
+RELEASES = os.environ.get("INSI_RELEASES", "").split()  # their folders, oldest first
 LAST_WITHOUT_MERGING = 11
 
 pytestmark = pytest.mark.long

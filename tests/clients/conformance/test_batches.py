@@ -18,7 +18,7 @@ from .test_fan_out import PART, check, fan_out, insic_work
 from .test_jobs import LEASE
 from .test_rate_limits import LIMIT, TOO_OLD, names
 
-RELEASES = os.environ.get("INSI_RELEASES", "").split()  # their folders, by level
+RELEASES = os.environ.get("INSI_RELEASES", "").split()  # their folders, oldest first
 INSID_0_10 = os.path.join(RELEASES[9], "bin", "insid") if RELEASES else ""
 
 has_parts = has("/queue/push")

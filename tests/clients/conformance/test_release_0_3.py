@@ -11,7 +11,7 @@ from harness.cluster import Cluster
 from . import test_calls, test_connecting, test_jobs, test_locks, test_shops, test_streams
 from .conftest import NO_ELECTIONS
 
-RELEASES = os.environ.get("INSI_RELEASES", "").split()  # their folders, by level
+RELEASES = os.environ.get("INSI_RELEASES", "").split()  # their folders, oldest first
 INSID = os.path.join(RELEASES[2], "bin", "insid") if RELEASES else ""
 pytestmark = [
     pytest.mark.skipif(not os.access(INSID, os.X_OK), reason="`make releases` builds 0.3.0"),

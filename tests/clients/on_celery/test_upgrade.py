@@ -1,4 +1,4 @@
-"""A cluster of the last release is upgraded while old and new libraries use queues that expire."""
+"""A cluster of a lower level is upgraded while old and new libraries use queues that expire."""
 
 import json
 import os
@@ -21,7 +21,7 @@ CLOCKS = 0.05  # cluster time is not exactly the test's
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-@pytest.mark.skipif(not OLD_INSID, reason="`make test-celery-long` builds the last release")
+@pytest.mark.skipif(not OLD_INSID, reason="`make test-celery-long` builds an earlier release")
 def test_no_job_is_lost_or_expires_early(make_cluster, connect, make_app, start, monkeypatch):
     cluster = make_cluster(3)
     for node in cluster.nodes:
