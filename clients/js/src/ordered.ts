@@ -20,6 +20,8 @@ export type Writer = Pick<Transport, "timeout" | "writeJson"> & { tracer?: Trace
 /** The most writes of a transaction, and the characters after which no further one joins it. */
 const MOST_WRITES = 100;
 const LARGEST_BATCH = 2 ** 21;
+/** Seconds until a refused probe is repeated. */
+const PROBE_PAUSE = 1;
 
 interface Written {
   index: number;
@@ -61,6 +63,9 @@ function isRefusal(error: unknown): boolean {
   return status >= 300 && status !== 500 && !isTransient(error);
 }
 
+const unknown = (cause: unknown) =>
+  new OutcomeUnknown(`the write may have happened: ${String(cause)}`, { cause });
+
 function nextBatch(backlog: Backlog): Write[] {
   const batch = [];
   let size = 0;
@@ -77,8 +82,9 @@ export class OrderedWrites {
   readonly #transport: Writer;
   readonly #path: string;
   readonly #backlogs = new Map<string, Backlog>();
-  /** Whether transactions are known to reach the nodes. */
-  #mayShare = false;
+  /** Whether transactions seem to reach the nodes. It is undefined until the first probe. */
+  #mayShare: boolean | undefined;
+  #nextProbe = 0;
 
   constructor(transport: Writer, path: string) {
     this.#transport = transport;
@@ -124,7 +130,8 @@ export class OrderedWrites {
     while (backlog.size > 0) {
       // Even without a promise, this lets the calls of one `Promise.all` join the first.
       await backlog.values().next().value?.preparing;
-      if (!this.#mayShare && nextBatch(backlog).length > 1) await this.#probe();
+      const [first, second] = nextBatch(backlog);
+      if (first && second && !this.#mayShare && now() >= this.#nextProbe) await this.#probe(first);
       await this.#send(backlog, nextBatch(backlog).slice(0, this.#mayShare ? undefined : 1));
     }
     this.#backlogs.delete(name);
@@ -132,13 +139,20 @@ export class OrderedWrites {
 
   /**
    * A proxy may lack the path, and the writes of a refused transaction cannot use another one. A
-   * node refuses an empty transaction.
+   * node answers an empty transaction with 400, and a proxy may replace the text of that. An outage
+   * or a rate limit says nothing, and would be worse with a request for each write.
    */
-  async #probe(): Promise<void> {
-    const once = { pipeline: undefined, mayRepeat: () => false };
-    await this.#transport.writeJson("/transaction", '{"do":[]}', once).catch((error: unknown) => {
-      this.#mayShare = error instanceof BadRequest;
-    });
+  async #probe({ deadline }: Write): Promise<void> {
+    if (now() >= deadline) return;
+    const once = { timeout: deadline - now(), pipeline: undefined, mayRepeat: () => false };
+    const error = await this.#transport.writeJson("/transaction", '{"do":[]}', once).then(
+      () => undefined,
+      (refusal: unknown) => refusal,
+    );
+    const isFirst400 =
+      this.#mayShare === undefined && error instanceof BadResponse && error.status === 400;
+    this.#mayShare = error instanceof BadRequest || isFirst400 || !isRefusal(error);
+    this.#nextProbe = this.#mayShare ? 0 : now() + PROBE_PAUSE;
   }
 
   /** Ends each of these writes. `whole` is the ticket of the transaction that they were part of. */
@@ -174,18 +188,22 @@ export class OrderedWrites {
     const { signal, deadline, wrap, resolve } = write;
     const send: Send = async ({ plain, fields } = {}) => {
       const body = fields ? JSON.stringify(fields) : write.body;
-      const limits = { signal, timeout: fields ? undefined : deadline - now() };
+      const timeout = fields ? undefined : deadline - now();
       if (!whole?.legacy) {
-        return this.#transport.writeJson(this.#path, body, { ...limits, plain, ticket: own });
+        return this.#transport.writeJson(this.#path, body, { signal, timeout, plain, ticket: own });
       }
+      // The request continues without its caller, because the later parts need its verdict.
+      const unlink = signal && onAbort(signal, () => write.reject(unknown(signal.reason)));
       const plainCalls = plain && (() => ({ do: [{ call: this.#path, ...plain() }] }));
       try {
-        const options = { ...limits, plain: plainCalls, ticket: whole };
+        const options = { timeout, plain: plainCalls, ticket: whole };
         return (await this.#commit([body], options))[0] as Written;
       } catch (error) {
         // Its caller knows of no transaction.
         const hasPlace = error instanceof InsiError && error.call !== undefined;
         throw hasPlace ? Object.assign(error, { call: undefined }) : error;
+      } finally {
+        unlink?.();
       }
     };
     resolve(await (wrap ? wrap(send) : send()));
@@ -204,9 +222,8 @@ export class OrderedWrites {
   /** A write that ends early leaves the transaction, unless that may have happened already. */
   async #sendTogether(backlog: Backlog, batch: Write[], ticket: Ticket): Promise<void> {
     const isOpen = (write: Write) => backlog.has(write);
-    const unknown = (cause: unknown) =>
-      new OutcomeUnknown(`the write may have happened: ${String(cause)}`, { cause });
-    const cut = batch.every(({ signal }) => signal) ? new AbortController() : undefined;
+    const mayCut = !ticket.legacy && batch.every(({ signal }) => signal);
+    const cut = mayCut ? new AbortController() : undefined;
     const links = batch.map(
       ({ signal, reject }) =>
         signal &&

@@ -107,6 +107,54 @@ test("a proxy that begins to refuse transactions fails only that moment's writes
   expect(await published("path")).toEqual(["before", "before", "after", "after"]);
 });
 
+test.each([429, 503, 400])(
+  "a probe that gets a page of %i does not stop sharing",
+  async (status) => {
+    const db = client({
+      fetch: async (url, init) => (isProbe(init) ? new Response("", { status }) : fetch(url, init)),
+    });
+    const indexes = await Promise.all([1, 2].map(() => db.publish("paged", status, { ordered })));
+    expect(new Set(indexes).size).toBe(1);
+  },
+);
+
+test.each([
+  ["refused", () => Promise.resolve(new Response("", { status: 403 }))],
+  ["lost", () => Promise.reject(new Error("reset"))],
+])("a backlog does not repeat a %s probe for each write", async (_, fail) => {
+  const clock = vi.spyOn(performance, "now").mockReturnValue(performance.now());
+  onTestFinished(() => clock.mockRestore());
+  const route = vi.fn<typeof fetch>((url, init) => (isProbe(init) ? fail() : fetch(url, init)));
+  const db = client({ fetch: route });
+  await Promise.all([1, 2, 3, 4].map((data) => db.publish("probed", data, { ordered })));
+  expect(route.mock.calls.filter(([, init]) => isProbe(init))).toHaveLength(1);
+});
+
+test.each([2, 4])("cancelling a part of %i refused writes fails no other part", async (count) => {
+  const [stop, topic] = [new AbortController(), `split ${count}`];
+  let attempts = 0;
+  const db = client({
+    async fetch(url, init) {
+      if (!url.endsWith("/transaction") || isProbe(init)) return fetch(url, init);
+      if (++attempts === 1) return new Response("", { status: 413 });
+      const response = await fetch(url, init);
+      if (attempts === 2) stop.abort();
+      init.signal?.throwIfAborted();
+      return response;
+    },
+  });
+  const all = [...Array(count).keys()];
+  const outcomes = await Promise.all(
+    all.map((data) => {
+      const options = data < count / 2 ? { ordered, signal: stop.signal } : { ordered };
+      return outcomeOf(db.publish(topic, data, options));
+    }),
+  );
+  const areUnknown = outcomes.map((outcome) => outcome instanceof OutcomeUnknown);
+  expect(areUnknown).toEqual(all.map((data) => data < count / 2));
+  expect(await published(topic)).toEqual(all);
+});
+
 test("a cancelled write ends at once, and others wait only for their own topic", async () => {
   const [[mayPass, pass], [isSent, noteSent], stop] = [latch(), latch(), new AbortController()];
   const db = client({
