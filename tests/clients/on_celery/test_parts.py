@@ -283,16 +283,14 @@ def test_a_command_of_a_task_fails_if_a_firewall_refuses_it_for_ever(proxy, make
         make_app().control.revoke("id")
 
 
-@pytest.mark.parametrize("status", [404, 500])
 @pytest.mark.parametrize("path", ["/queue/push", "/events"])
-def test_a_message_whose_success_a_proxy_has_replaced_is_sent_once(
-    db, proxy, make_app, monkeypatch, path, status
+def test_a_worker_sends_a_message_once_although_a_proxy_has_replaced_its_success(
+    db, proxy, make_app, monkeypatch, path
 ):
-    """The worker repeats it after 404, and kombu after 500."""
     monkeypatch.setattr("insi.celery._retries._has_worker", True)
     app = make_app()
     app.send_task("first")
-    proxy.on(faults.has(path), faults.replace_answer(Answer(status, b"a page")), times=5)
+    proxy.on(faults.has(path), faults.replace_answer(Answer(404, b"a page")), times=5)
     proxy.requests.clear()
     if path == "/events":
         with app.producer_or_acquire() as producer:
@@ -305,13 +303,14 @@ def test_a_message_whose_success_a_proxy_has_replaced_is_sent_once(
     assert len(attempts) == 6 and len({(one.key, one.slot, one.body) for one in attempts}) == 1
 
 
-def test_a_message_does_not_inherit_the_key_of_another_that_has_failed(db, proxy, make_app):
+def test_a_task_that_is_sent_again_on_purpose_is_no_replay(db, proxy, make_app):
     app = make_app()
-    proxy.on(faults.has("/queue/push"), faults.reply(Answer(413, b"a page")))
+    app.send_task("first")
+    proxy.on(faults.has("/queue/push"), faults.replace_answer(Answer(413, b"a page")))
     with pytest.raises(insi.BadResponse):
-        app.send_task("refused")
-    app.send_task("next")
-    assert [request.task for request in take_parts(app)] == ["next"]
+        app.send_task("again", task_id="fixed")
+    app.send_task("again", task_id="fixed")
+    assert db.queue("celery").length().ready == 3
 
 
 def test_a_push_of_a_large_callback_is_sent_once(db, proxy, make_app, monkeypatch):

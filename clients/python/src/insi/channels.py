@@ -34,8 +34,8 @@ from ._adapters.common import (
     hide_secrets,
     in_parts,
     list_keys,
+    sending_once,
     warn_of_options,
-    with_ticket,
 )
 from ._background import is_fatal
 from ._jobs.queue import DEFAULT_LEASE
@@ -43,7 +43,6 @@ from ._net.fork import may_start_threads
 from ._net.outages import wait_out
 from ._net.runtime import T, log, now
 from ._net.session import backoff
-from ._net.ticket import Ticket
 from ._net.url import hide, parse
 from ._values import Duration
 from ._waiting import aligned_wait
@@ -528,8 +527,8 @@ class ChannelLayer(BaseChannelLayer):
             return False
         job = msgpack.packb([time.time() + self.expiry, data])
         try:
-            with contextlib.closing(Ticket("/queue/push", repeats=True)) as ticket:
-                sweeper.with_space(db, lambda: with_ticket(db, ticket).queue(queue.name).push(job))
+            with sending_once(db, "/queue/push") as once:
+                sweeper.with_space(db, lambda: once.queue(queue.name).push(job))
         except FULL:
             sweeper.leave(queue)  # the push may have created it
             raise

@@ -1,5 +1,6 @@
 """What all adapters share: one client for each cluster, and the rules for TTLs and batches."""
 
+import contextlib
 import functools
 import inspect
 import math
@@ -26,9 +27,11 @@ _CONNECT_OPTIONS = inspect.signature(connect).parameters.keys() - {"endpoints"}
 _DATABASE_OPTIONS = {"db", "CACHE_REDIS_DB", "CACHE_REDIS_URL", "redis_db", "broker_vhost"}
 
 
-def with_ticket(db: Client, ticket: Ticket) -> Client:
-    """A short-lived client, on which a write may be repeated after any error. Do not close it."""
-    return Client(_client.Client(db._inner._session.with_ticket(ticket)))
+@contextlib.contextmanager
+def sending_once(db: Client, path: str) -> Iterator[Client]:
+    """Gives a client on which one write to this path may be repeated after any error."""
+    with contextlib.closing(Ticket(path, repeats=True)) as ticket:
+        yield Client(_client.Client(db._inner._session.with_ticket(ticket)))
 
 
 class Cluster:

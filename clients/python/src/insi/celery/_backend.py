@@ -19,12 +19,11 @@ from celery.utils.functional import _regen
 from kombu.utils.encoding import bytes_to_str
 
 from .. import errors
-from .._adapters.common import FULL, in_parts, to_ttl, warn_of_options, with_ticket
+from .._adapters.common import FULL, in_parts, sending_once, to_ttl, warn_of_options
 from .._jobs.results import poll_cache
 from .._net.outages import is_outage
 from .._net.runtime import T, log, now
 from .._net.threads import run
-from .._net.ticket import Ticket
 from .._net.url import hide, parse
 from .._sync import Client, Tx
 from .._values import Entry, Json, Value
@@ -307,8 +306,8 @@ class Backend(KeyValueStoreBackend):
                 self._cluster.with_ttl(min(self._ttl, _MARK_SECONDS), mark)
 
     def _push_alone(self, push: Tx) -> None:
-        with contextlib.closing(Ticket("/transaction", repeats=True)) as ticket:
-            tx = with_ticket(self._db, ticket).tx()
+        with sending_once(self._db, "/transaction") as db:
+            tx = db.tx()
             tx._calls.extend(push._calls)
             retry_during_outage(self._db, lambda: retry_while_full(tx.commit))
 

@@ -1,7 +1,6 @@
 """A worker retries its writes for longer than a producer does: nobody else could repeat them."""
 
 import contextlib
-import contextvars
 import itertools
 import math
 import time
@@ -12,23 +11,18 @@ import celery
 from celery import signals
 from celery.exceptions import Reject
 from kombu.exceptions import OperationalError
-from kombu.utils.json import dumps
 
 from .. import errors
-from .._adapters.common import FULL, with_ticket
+from .._adapters.common import FULL
 from .._jobs.worker import SPACE_WAIT
 from .._net.outages import Refusals, is_blocked, is_outage, is_refusal, wait_out
 from .._net.runtime import T, log, now
 from .._net.session import backoff
-from .._net.ticket import Ticket
 from .._sync import Client
-from .._values import Json
 
 _REPLY_PATIENCE = 3.0  # seconds; by default, whoever has asked waits for one
 
 _has_worker = False
-_failed = contextvars.ContextVar[tuple[object, Ticket] | None]("failed", default=None)
-"""The last message that could not be sent, for kombu's next attempt."""
 
 
 class StillFull(errors.Error):
@@ -58,28 +52,6 @@ def refusals_as_outages() -> Iterator[None]:
     except (errors.AuthenticationFailed, errors.BadResponse) as error:
         if in_worker() and is_outage(error):
             raise errors.Unavailable(str(error)) from error
-        raise
-
-
-@contextlib.contextmanager
-def sending_once(db: Client, path: str, target: object, message: Json) -> Iterator[Client]:
-    """Gives a client that sends the message under one key, however often it or kombu retries."""
-
-    def identify() -> object:  # kombu gives each attempt a new tag
-        properties = message["properties"] | {"delivery_tag": None}
-        return db, path, target, dumps(message | {"properties": properties})
-
-    ticket = Ticket(path, repeats=True)
-    if failed := _failed.get():
-        _failed.set(None)
-        if failed[0] == identify():
-            ticket = failed[1]
-        else:
-            failed[1].close()
-    try:
-        yield with_ticket(db, ticket)
-    except BaseException:
-        _failed.set((identify(), ticket))
         raise
 
 
