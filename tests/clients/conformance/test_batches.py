@@ -201,6 +201,7 @@ def test_push_many_shrinks_transactions_that_are_too_large(db, api, proxy, statu
     parts = list(map(str, range(700)))
     assert batch("batch.push_many", queue=jobs, parts=parts) == len(parts)
     assert ready_values(api) == parts and len({sent.body for sent in proxy.seen(is_large)}) == 4
+    assert len({sent.slot.partition(":")[0] for sent in proxy.seen(has_parts)}) == 1
 
 
 def test_push_many_does_not_repeat_parts_that_another_node_has_taken(db, api, proxy):

@@ -113,6 +113,28 @@ def test_each_write_of_a_failed_pipeline_happens_once(db, api, proxy, fault):
         assert {(one.slot, one.body) for one in attempts} == {(call.slot, call.body)}
 
 
+def test_a_refused_pipeline_is_not_made_again_after_a_clone_has_taken_its_slots(db, api, proxy):
+    def write_as_clone(calls):
+        for call in calls:
+            name, _, number = call.slot.partition(":")
+            slot = {"idempotency-key": "clone", "idempotency-slot": f"{name}:{int(number) + 1}"}
+            expect(api.call("POST", call.call, b'{"key":"other","delta":1}', slot), 200)
+
+    async def overtake(connection, pipeline):
+        await connection.forward(pipeline)
+        await asyncio.to_thread(write_as_clone, pipeline.calls)
+        await connection.respond(pipeline, Answer(413, b"a page"))
+
+    proxy.on_pipeline(overtake)
+    jam = Jam(proxy)
+    calls = jam.pile_up(adding(db))
+    jam.is_over.set()
+    until(lambda: all(call.ended.is_set() for call in calls), "all calls end", PATIENCE)
+    failed = [call for call in calls if "error" in call.reply]
+    assert failed and all(call.error("OutcomeUnknown") for call in failed)
+    assert reading.counter(api, "n") == len(calls)
+
+
 @pytest.mark.parametrize("is_frozen", [False, True], ids=["dies", "freezes"])
 @also_green
 def test_each_write_happens_once_if_its_node_fails_before_it_answers(
