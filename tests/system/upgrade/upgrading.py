@@ -199,6 +199,8 @@ class Contents:
         for one in range(60):
             expect(client.push("queue", f"item {one}"), 200)
         self.popped = 0
+        # The time of a rescue node stands still at the last write, which must follow the expiry.
+        until(lambda: client.cache_get("expired").status == 404, "the entry expires", pause=0.01)
         self.events = [expect(client.publish("topic", {"n": one}), 200).index for one in range(80)]
         client.close()
         self._write_others()
