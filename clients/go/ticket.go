@@ -12,15 +12,10 @@ import (
 //
 // It serves one request at a time, and only one path. Call close after the last one.
 type ticket struct {
-	tracedWrite
 	key       string // empty if the cluster has decided the last request
-	wasReused bool   // the cluster has another body under the key, so no further request may follow
-}
-
-// A tracedWrite is the part of a ticket that the attempts of a request use.
-type tracedWrite struct {
 	slot      *slot
 	isInDoubt bool // a response was lost, a proxy may have refused only the response, or the slot is inherited
+	wasReused bool // the cluster has another body under the key, so no further request may follow
 }
 
 // do is [Client.do]. The ticket may be nil.
@@ -33,7 +28,7 @@ func (t *ticket) do(ctx context.Context, c *Client, r *request, result any) erro
 	if inherits {
 		r.key = t.key
 	}
-	t.key, t.isInDoubt, r.traced = r.key, inherits, &t.tracedWrite
+	t.key, t.isInDoubt, r.ticket = r.key, inherits, t
 	_, err := c.do(ctx, r, result)
 	if err == nil || isRemembered(err) {
 		t.close(c)
