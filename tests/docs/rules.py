@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The rules of CONTRIBUTING.md for C files that no linter knows: words, banners, errors, h2o.
+"""The rules of CONTRIBUTING.md for C files that no linter knows: banners, errors, h2o.
 
 python3 tests/docs/rules.py [PATH...]    prints one line for each finding; status 1 if there is any
 """
@@ -12,35 +12,14 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 
-# Retired words, and what to write instead. Those of the second table are fine in a sentence.
-RETIRED = {
-    "room[sy]?": "space, quota_left or capacity",
-    "look(?:s|ed|ing)?(?![ _]up\\b|[ _]up_)": "read, check, poll, measure or search",
-    "outcasts?": "not_member",
-    "(?<!found.)(?<!founds.)(?<!founded.)(?<!founding.)anew": "again, recreate or from scratch",
-    "likewise": "the noun again",
-}
-RETIRED_IN_NAMES = RETIRED | {
-    "says?|said|saying|tells?|telling|(?:un)?told": "send, notify, report or response",
-    "doubt(?:s|ed|ful)?": "verify",
-    "goes_on": "continues or appends",
-    "stand_back": "lower_priority",
-}
-MAY_USE_H2O = ("procs/gateway/http/", "procs/gateway/loop/", "tests/unit/gateway/", "tests/fuzz/")
+MAY_USE_H2O = ("procs/gateway/http/", "procs/gateway/loop/", "tests/")
 
 TEXT = re.compile(r"""/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'""", re.DOTALL)
-QUOTED = re.compile(r'"[\w-]+"|`[\w-]+`|\bevent=\w+|--[a-z][\w-]*')
 ERROR = r"(?:\w+(?:\.|->))*error\b"
 BARE_ERROR = re.compile(
     rf"!{ERROR}(?![-.(\[])|\b(?:if|while) \({ERROR}\)|(?:&&|\|\|)\s+{ERROR}[);]"
     rf"|(?:[(,:|&]|\s=|return)\s*{ERROR}\s+(?:&&|\|\||\?)"
 )
-
-
-def retired(text: str, words: dict[str, str]) -> Iterator[tuple[int, str]]:
-    for word, better in words.items():
-        for found in re.finditer(rf"(?<![a-z])(?:{word})(?![a-z])", text.lower()):
-            yield found.start(), f"'{found[0]}' is retired; write {better}"
 
 
 def blank(found: re.Match[str]) -> str:
@@ -50,16 +29,11 @@ def blank(found: re.Match[str]) -> str:
 def findings(path: str, source: str) -> Iterator[tuple[int, str]]:
     """Yields the offset and the message of each violation."""
     code = TEXT.sub(blank, source)
-    yield from retired(code, RETIRED_IN_NAMES)
     for found in BARE_ERROR.finditer(code):
         yield found.end(), "compare the error: write error != 0 or error == 0"
     if not path.startswith(MAY_USE_H2O) and (found := re.search(r"(?i)\bh2o", code)):
         yield found.start(), "only the gateway's http/ and loop/ use h2o; call a function of theirs"
     for found in TEXT.finditer(source):
-        if not found[0].startswith("/"):
-            continue
-        for offset, message in retired(QUOTED.sub(blank, found[0]), RETIRED):
-            yield found.start() + offset, message
         is_banner = re.match(r"/[*/]\s*[-=*]{3}", found[0])
         if is_banner and not re.fullmatch(r"/\* ---- (?:(?!---).)+ ---- \*/", found[0]):
             yield found.start(), "write a banner on one line, as /* ---- title ---- */"

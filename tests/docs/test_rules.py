@@ -7,11 +7,7 @@ from rules import findings
 @pytest.mark.parametrize(
     ("source", "advice"),
     [
-        ("size_t heap_room;", "capacity"),
-        ("#define POLL_LOOK_NS 1", "poll"),
-        ("/* Begins\n * anew. */", "again"),
-        ("Test(peers, a_member_is_told)", "notify"),
-        ("char quote = '\"'; bool is_outcast; /* \" */", "not_member"),
+        ("char quote = '\"'; if (error) /* \" */", "error != 0"),
         ("/* ---- writing ---------- */", "---- title ----"),
         ("/* ---- writing ----\n */", "---- title ----"),
         ("if (error)", "error != 0"),
@@ -28,8 +24,7 @@ def test_a_violation_is_found_with_advice(source, advice):
 @pytest.mark.parametrize(
     "source",
     [
-        'LOG_WARN("no_room"); lookup(); look_up(); ftell(file);',
-        '/* The header says why h2o logs "no_room" after --found-anew. */',
+        'LOG_WARN("h2o"); /* The header says why h2o does nothing if (error). */',
         "/* ---- writing ---- */",
         "if (error != 0 || has_error || !error_is_final(error))",
     ],
