@@ -34,7 +34,7 @@ struct child {
     bool has_served;        /* any process of this worker has reported READY */
     unsigned scrubs;        /* raft's answers to SCRUB so far */
     enum proc_control scrub_result; /* the last of them */
-    char reason[PROC_REASON_BYTES]; /* why the last of the failed starts failed */
+    char reason[PROC_REASON_BYTES]; /* why the last process failed; "" if that is not known */
     bool is_confined;               /* the setting at the start of the current process */
     struct confinement confinement; /* what the system offers to confine the process */
 };

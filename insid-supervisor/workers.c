@@ -379,16 +379,27 @@ void supervise_receive(struct supervisor *supervisor, struct child *child)
 
 /* ---- the end of a process ---- */
 
+static void supervise_log_exit(const struct child *child, int status, enum log_level level)
+{
+    const struct log_field fields[] = {
+        LOG_STR("child", child->name),
+        LOG_U64("child_pid", child->pid),
+        WIFSIGNALED(status) ? LOG_U64("signal", WTERMSIG(status))
+                            : LOG_U64("status", WEXITSTATUS(status)),
+        LOG_STR("reason", child->reason),
+    };
+    if (log_enabled(level))
+        log_write(level, "child_exited", fields, child->reason[0] != '\0' ? 4 : 3);
+}
+
 void supervise_ended(struct supervisor *supervisor, struct child *child, int status)
 {
     bool clean = WIFEXITED(status) && WEXITSTATUS(status) == 0;
     bool gave_up = WIFEXITED(status) && WEXITSTATUS(status) == PROC_EXIT_STOP_NODE;
     supervise_receive(supervisor, child); /* reads the last messages, for example READY */
     child_close(child);
-    LOG_AT(clean || supervisor->stopping ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "child_exited",
-           LOG_STR("child", child->name), LOG_U64("child_pid", (uint64_t)child->pid),
-           WIFSIGNALED(status) ? LOG_U64("signal", (uint64_t)WTERMSIG(status))
-                               : LOG_U64("status", (uint64_t)WEXITSTATUS(status)));
+    supervise_log_exit(child, status,
+                       clean || supervisor->stopping ? LOG_LEVEL_INFO : LOG_LEVEL_WARN);
     child->pid = 0;
     if (!clean && !child->served && !supervisor->stopping) {
         child_note_failed_start(child, status);

@@ -87,7 +87,7 @@ enum proc_fd {
 #define PROC_REASON_BYTES 1024
 enum proc_control {
     PROC_CONTROL_READY = 'R',     /* worker -> supervisor: serving */
-    PROC_CONTROL_FAILED = 'F',    /* worker -> supervisor: exits before it served, and why */
+    PROC_CONTROL_FAILED = 'F',    /* worker -> supervisor: is about to fail, and why */
     PROC_CONTROL_HEARTBEAT = 'H', /* supervisor -> worker, answered with the same byte */
     PROC_CONTROL_STOP = 'S',      /* supervisor -> worker: finish your work and exit with 0 */
     PROC_CONTROL_RELOAD = 'L', /* supervisor -> worker, with a new sealed config memfd attached */

@@ -455,18 +455,18 @@ void process_ready(struct process *process)
     process_send(process, PROC_CONTROL_READY);
 }
 
-static void process_send_reason(const struct process *process)
+void process_send_reason(const struct process *process, const char *reason)
 {
-    char message[1 + PROC_REASON_BYTES];
-    int len = snprintf(message, sizeof(message), "%c%s", PROC_CONTROL_FAILED, log_first_error());
-    size_t bytes = (size_t)len < sizeof(message) ? (size_t)len : sizeof(message) - 1;
-    (void)!send(process->control_fd, message, bytes, MSG_NOSIGNAL | MSG_DONTWAIT);
+    char message[PROC_REASON_BYTES] = {PROC_CONTROL_FAILED};
+    const size_t len = strnlen(reason, sizeof(message) - 1);
+    memcpy(message + 1, reason, len);
+    (void)!send(process->control_fd, message, 1 + len, MSG_NOSIGNAL | MSG_DONTWAIT);
 }
 
 void process_exit(struct process *process, int status)
 {
     if (status != 0 && !process->has_served)
-        process_send_reason(process);
+        process_send_reason(process, log_first_error());
     LOG_INFO("worker_ended", LOG_I64("status", status));
     _exit(status);
 }

@@ -85,6 +85,9 @@ void process_yielded(struct process *process);
 /* Sends a message of one byte to the supervisor, such as the answer to a SCRUB. */
 void process_send(struct process *process, enum proc_control what);
 
+/* Reports to the supervisor why this worker is about to fail. A signal handler may call it. */
+void process_send_reason(const struct process *process, const char *reason);
+
 /* Logs the end and exits, even if other threads still run. Status 0: the worker was asked to stop.
  * 1: it failed, and insid restarts it. PROC_EXIT_STOP_NODE: no restart can help. A worker that
  * fails before it has served also sends the supervisor the first error of its log. */

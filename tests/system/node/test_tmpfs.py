@@ -152,7 +152,8 @@ def test_the_room_that_a_rehearsal_took_is_not_needed_again(on_tmpfs, tmp_path):
 @pytest.mark.long
 @pytest.mark.watchdog
 def test_a_large_job_is_handed_out_where_it_has_little_room(on_tmpfs):
-    """Each of these calls writes the whole item again."""
+    """Each of these calls writes the whole item again. Three copies fit. A compaction may add a
+    fourth, and cacheq then restarts with its map on the disk."""
     cluster, _ = on_tmpfs([150], limits={"maxValue": "40MiB", "maxBody": "64MiB"})
     client = cluster.tenant("tenant")
     expect(client.queue_new("q"), 200)
@@ -161,7 +162,10 @@ def test_a_large_job_is_handed_out_where_it_has_little_room(on_tmpfs):
         lease = expect(client.pop("q", lease=60), 200).json["id"]
         expect(client.extend("q", lease, 90), 200)
         expect(client.nack("q", lease), 200)
-    assert cluster.nodes[0].log.lacks("child_exited")
+    log = cluster.nodes[0].log
+    for ended in log.so_far("child_exited"):
+        assert ended.fields["child"] == "cacheq" and "tmpfs" in ended.fields["reason"]
+        log.wait_for("map_moved_to_disk", process="cacheq")
     client.close()
 
 
