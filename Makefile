@@ -33,6 +33,8 @@ DEPS_MORE  := chromium prometheus haproxy zsh debootstrap
 DEPS_CHECK := clang-format clang-tidy cppcheck node-typescript libasan8 libubsan1 shellcheck \
 	python3-venv
 DEPS_CLIENTS := python3-venv git chromium redis-server $(if $(shell command -v npm),,npm)
+DEPS_OTHER := ruby-railties ruby-activejob ruby-activerecord ruby-sqlite3 puma rubocop shellcheck \
+	php-laravel-framework php-cli php-curl php-sqlite3 php-redis php-codesniffer redis-server
 DEPS_FUZZ  := clang libclang-rt-dev
 DEPS_BENCH := wrk redis-server nats-server
 
@@ -108,7 +110,7 @@ RAFT_SRC    := $(filter-out $(CORE_SRC),$(call src,procs/raft))
 STORAGE_SRC := $(call src,procs/storage)
 CACHEQ_SRC  := $(call src,procs/cacheq)
 EVENTS_SRC  := $(call src,procs/events)
-GATEWAY_SRC := $(call src,procs/gateway)
+GATEWAY_SRC := $(call src,procs/gateway) $(if $(SAN),tests/fake/pool.c)
 INSID_SRC   := $(call src,insid-supervisor)
 INSIC_SRC   := $(call src,insic)
 WORKER_SRC  := $(call src,procs/worker)
@@ -142,6 +144,9 @@ SYS_STATE   := $(or $(LIB_LMDB),$(call libs,lmdb)) $(SYS_LINK)
 SYS_RAFT    := $(SYS_SSL) $(SYS_STATE)
 SYS_GATEWAY := $(or $(LIB_H2O),$(call libs,libh2o-evloop)) $(call libs,libnghttp2) $(SYS_SSL) \
 	-lwslay -lm $(SYS_STATE)
+ifneq ($(and $(SAN),$(LIB_H2O)),) # tests/fake/pool.c replaces a function of that archive
+SYS_GATEWAY += -Wl,--allow-multiple-definition
+endif
 
 .DEFAULT_GOAL := all
 # The other targets. The Containerfile builds the programs without these files.
@@ -191,7 +196,7 @@ deps:
 	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST),$(NEEDS_TEST))
 deps-more:
 	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CHECK) $(DEPS_DEB) $(DEPS_MORE) \
-	    $(DEPS_CLIENTS),$(NEEDS_TEST))
+	    $(DEPS_CLIENTS) $(DEPS_OTHER),$(NEEDS_TEST))
 deps-build:
 	$(call install_missing,$(DEPS_BUILD))
 deps-check:

@@ -24,6 +24,9 @@
 #include <unistd.h>
 
 #include <lmdb.h>
+#ifdef __SANITIZE_ADDRESS__
+#include <sanitizer/lsan_interface.h>
+#endif
 
 #include "base/bytes.h"
 #include "base/check.h"
@@ -468,5 +471,10 @@ void process_exit(struct process *process, int status)
     if (status != 0 && !process->has_served)
         process_send_reason(process, log_first_error());
     LOG_INFO("worker_ended", LOG_I64("status", status));
+#ifdef __SANITIZE_ADDRESS__
+    /* _exit would skip the leak check. That check needs ptrace, which seccomp denies. */
+    if (status == 0 && !process->confinement.has_seccomp)
+        __lsan_do_leak_check();
+#endif
     _exit(status);
 }

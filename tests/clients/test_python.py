@@ -1,5 +1,6 @@
 """Runs the tests of clients/python against a node, and installs the library as a user would."""
 
+import glob
 import os
 import shutil
 import subprocess
@@ -34,7 +35,6 @@ def run(shared, token, tmp_path):
     return run
 
 
-@pytest.mark.extra
 @pytest.mark.slow
 def test_djangos_own_tests_pass(run, node_in_memory):
     suite = f"{LIBRARY}/tests/django_suite.py"
@@ -42,9 +42,11 @@ def test_djangos_own_tests_pass(run, node_in_memory):
     assert "OK (skipped=3)" in output
 
 
-def test_the_tests_of_the_library_pass(run, shared_cluster):
+@pytest.mark.slow
+@pytest.mark.parametrize("file", sorted(glob.glob("test_*.py", root_dir=f"{LIBRARY}/tests")))
+def test_the_tests_of_the_library_pass(run, shared_cluster, file):
     root = shared_cluster.settings.root_token()
-    run(PYTHON, "-m", "pytest", *OPTIONS, f"{LIBRARY}/tests", INSI_API_KEY=root)
+    run(PYTHON, "-m", "pytest", *OPTIONS, f"{LIBRARY}/tests/{file}", INSI_API_KEY=root)
 
 
 @pytest.fixture

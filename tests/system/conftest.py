@@ -2,6 +2,8 @@
 
 import functools
 import os
+import subprocess
+import tempfile
 
 import pytest
 
@@ -25,7 +27,7 @@ DISK_FILES = {
     "founding",  # before Linux 6.6, a tmpfs has no extended attributes for users
 }
 # .ci/run takes only a sample of the tests in these folders: those with the mark `gate`.
-COSTLY_FOLDERS = {"cluster", "upgrade", "install", "faults", "frameworks", "on_celery", "openapi"}
+COSTLY_FOLDERS = {"cluster", "upgrade", "install", "faults", "openapi"}
 
 
 # ---- order and outcome of tests
@@ -49,11 +51,7 @@ def is_quick(item):
 def is_left_to_the_long_run(item):
     """Whether the test is of a costly kind, and is not part of its sample."""
     marks = marks_of(item)
-    is_costly = (
-        item.path.parent.name in COSTLY_FOLDERS
-        or "shared_chromium" in item.fixturenames
-        or "timing" in marks  # it takes the whole machine
-    )
+    is_costly = item.path.parent.name in COSTLY_FOLDERS or "timing" in marks  # it runs alone
     return is_costly and not marks & {"gate", "quick", "long"}
 
 
@@ -285,6 +283,16 @@ def tenant(shared):
 def patience():
     """What time limits of tests are multiplied with: sanitized programs are slower."""
     return 4 if binaries.sanitized() else 1
+
+
+@pytest.fixture(scope="session")
+def public_programs():
+    """A folder with copies of the programs, for other users: the checkout may be private."""
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        programs = "insid", "insic", "libexec"
+        subprocess.run(["cp", "-r", *programs, folder], cwd=binaries.BUILD, check=True)
+        subprocess.run(["chmod", "-R", "a+rX", folder], check=True)
+        yield folder
 
 
 @pytest.fixture

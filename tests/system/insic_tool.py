@@ -102,6 +102,7 @@ class Tool:
 
     def __init__(self, folder):
         self.folder = folder
+        self.program = INSIC
         self.environment = {}  # for every run
 
     def _environment(self, more=None):
@@ -115,7 +116,7 @@ class Tool:
     def __call__(self, *arguments, env=None, stdin=None, **how):
         timing.note_flags(arguments)
         run = subprocess.run(
-            [INSIC, *arguments],
+            [self.program, *arguments],
             cwd=self.folder,
             env=self._environment(env),
             input=stdin,

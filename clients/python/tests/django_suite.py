@@ -121,6 +121,20 @@ class OwnTests(SimpleTestCase):
         cache.delete_many(values)
         self.assertEqual(list(self.db.cache.list()), [])
 
+    def test_each_call_keeps_to_its_version(self):
+        cache.set_many({"a": 1, "b": 1, "c": 1})
+        cache.set_many({"a": 2, "b": 2, "c": 2}, version=2)
+        cache.delete_many(["a"], version=2)
+        cache.delete_pattern("b*", version=2)
+        self.assertEqual(asyncio.run(cache.aincr("c", version=2)), 3)
+        self.assertTrue(cache.touch("c", 3 * 86400, version=2))
+        self.assertEqual(round(cache.ttl("c", version=2) / 86400), 3)
+        self.assertEqual(cache.get_many("abc", version=2), {"c": 3})
+        with cache.lock("a", version=2, blocking_timeout=0):
+            self.assertEqual(cache.keys("*", version=2), ["a", "c"])
+        self.assertEqual(cache.get_many("abc"), {"a": 1, "b": 1, "c": 1})
+        self.assertEqual(days("c"), [0])
+
     def test_get_many_works_with_a_node_that_lacks_the_call(self):
         cache.set("k", "v")
         with mock.patch.object(insi.Cache, "get_many", side_effect=insi.NoSuchCall) as get_many:

@@ -40,7 +40,6 @@ def test_djangos_own_tests_pass(node_in_memory, tmp_path):
     assert "OK (skipped=3)" in ended.stderr, ended.stderr
 
 
-@pytest.mark.gate
 def test_a_lock_raises_the_error_that_applications_catch(db):
     with pytest.raises(redis.exceptions.LockError):
         insi.django.Cache("", {}).lock("lock").release()
@@ -409,7 +408,6 @@ def test_no_frame_of_an_adapter_shows_the_token(make):
     assert ours and "s3cret" not in repr(ours)
 
 
-@pytest.mark.gate
 def test_a_function_is_memoized(db):
     cache, calls = flask_cache(), []
     remembered = cache.memoize()(lambda n: calls.append(n) or n)

@@ -32,7 +32,6 @@ UPSTREAM = """
 """
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize("name", UPSTREAM.split())
 async def test_of_channels_redis(db, monkeypatch, name):
     monkeypatch.setattr(upstream, "RedisChannelLayer", ChannelLayer)

@@ -29,7 +29,6 @@ def shell(shared: Node, token: str, tmp_path: Path) -> Iterator[Shell]:
         yield made
 
 
-@pytest.mark.gate
 def test_django(shell: Shell, tmp_path: Path) -> None:
     caches, price, options, lock, layers, tasks, mails = scripts("guide/django.md", "python")
     settings = ["INSTALLED_APPS = []", caches, options, layers, tasks]

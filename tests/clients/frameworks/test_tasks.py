@@ -89,7 +89,6 @@ def reaches(result, status="SUCCESSFUL"):
     return result
 
 
-@pytest.mark.gate
 def test_higher_priorities_run_first(db):
     results = [jobs.count.using(priority=n).enqueue() for n in (-100, -1, 0, 1, 2, 10, 50, 100)]
     for _ in results:

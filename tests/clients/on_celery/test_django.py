@@ -8,8 +8,6 @@ import shutil
 import urllib.request
 from pathlib import Path
 
-import pytest
-
 from harness import binaries
 from harness.ports import Ports
 from harness.shell import scripts
@@ -31,7 +29,6 @@ def test_the_readme_has_the_settings_that_the_site_runs_with(monkeypatch, tmp_pa
     assert insi_settings(tmp_path / "settings.py") == insi_settings(SITE / "mysite/settings.py")
 
 
-@pytest.mark.gate
 def test_the_site_runs_under_gunicorn(db, start, tmp_path):
     site = shutil.copytree(SITE, tmp_path / "site")
     ports = Ports()

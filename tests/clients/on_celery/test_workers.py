@@ -308,7 +308,6 @@ def test_a_worker_keeps_its_task_through_an_outage(make_cluster, connect, make_a
     assert app.control.ping(["one@test"], timeout=PATIENCE)
 
 
-@pytest.mark.gate
 def test_priorities_routes_retries_and_times(db, make_app):
     app = make_app(task_routes={"note": "notes"}, worker_prefetch_multiplier=1)
     notes = [note.apply_async([priority], priority=priority) for priority in (9, 3, None, 6)]

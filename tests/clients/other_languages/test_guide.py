@@ -51,6 +51,7 @@ def test_a_token_for_a_browser_cannot_push(shop, shared):
         expect(page.push("shop:default", "a job"), 403)
 
 
+@pytest.mark.extra
 def test_the_route_in_java(plain):
     (plain.folder / "Route.java").write_text(plain.with_port(scripts(GUIDE, "java")[0]))
     plain.run("javac -Xlint:all -Werror -cp /usr/share/java/gson.jar -d classes Route.java")
@@ -64,6 +65,7 @@ def test_the_route_in_java(plain):
     assert plain.post("/insi/jobs", {"probe": True}) == 401
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("framework", [Rails])
 def test_the_commands_of_systemd_compose_and_the_pod(shop):
     unit = scripts(GUIDE, "ini")[0].replace("/usr/bin", binaries.BUILD)

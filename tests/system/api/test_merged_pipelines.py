@@ -277,6 +277,7 @@ def test_a_refused_transaction_does_not_take_back_the_pipeline_before_it(shared,
     expect(api.cache_get("n"), 404)
 
 
+@pytest.mark.sanitized
 def test_a_pipeline_without_calls_counts_as_refused_if_it_gets_no_slot(make_cluster):
     cluster = make_cluster(limits={"maxIdempotencyKeys": 3}).start()
     with closing(cluster.tenant("app")) as api, closing(cluster.nodes[0].root()) as root:
@@ -285,6 +286,7 @@ def test_a_pipeline_without_calls_counts_as_refused_if_it_gets_no_slot(make_clus
         assert counted == statuses.count(429) >= 2
 
 
+@pytest.mark.sanitized
 def test_results_have_a_budget_of_their_own_and_metrics_count_each_call(make_cluster):
     """Cache and queues remember 1.5 MiB of large results, and a quarter of that for pipelines."""
     cluster = make_cluster(cache={"maxBytes": "24MiB"}).start()

@@ -379,14 +379,13 @@ def test_a_history_that_was_moved_aside_becomes_a_rescue_node(make_cluster):
 
 
 @pytest.mark.root
-def test_root_works_as_the_owner_of_the_folder(cluster, stopped):
+def test_root_works_as_the_owner_of_the_folder(cluster, stopped, public_programs):
     lose_end(stopped)
     Path(stopped.data, "end-of-log").unlink()  # 0.8.0 wrote none
     for folder in Path(stopped.data).parents:
         if folder.is_relative_to(cluster.scratch.path):
             folder.chmod(0o755)
-    if subprocess.run(["test", "-x", stopped.insid], user=NOBODY, check=False).returncode != 0:
-        pytest.skip("other users cannot reach the programs")
+    stopped.insid = f"{public_programs}/insid"
     os.chown(stopped.data, NOBODY, NOBODY)
     assert diagnose(stopped)[:2] == (1, "files cannot be read")
     subprocess.run(["chown", "-R", f"{NOBODY}:{NOBODY}", stopped.data], check=True)

@@ -19,11 +19,12 @@ def knows_confine(insid):
         return b"confine" in program.read()
 
 
-def counts_coverage():
-    """Whether `make coverage` has built the programs. A confined worker cannot save its counts."""
-    return BUILD.endswith("-coverage")
+def is_instrumented():
+    """A confined worker can neither save the counts of `make coverage` nor check for leaks."""
+    return BUILD.endswith("-coverage") or sanitized()
 
 
+@functools.cache
 def sanitized():
     """Whether the programs were built with AddressSanitizer: they are several times slower then."""
     with open(INSID, "rb") as program:

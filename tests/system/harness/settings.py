@@ -25,7 +25,7 @@ class Settings:
     """A configuration of nodes node0, node1, ... with random secrets. options: anything of the
     file, sections as dictionaries: Settings(scratch, ports, 3, limits={"maxBody": "1MiB"}).
     hosts: addresses of the nodes, when they have a network of their own.
-    Workers are confined; confine=None leaves that setting out."""
+    Workers are confined, unless they are instrumented; confine=None leaves that setting out."""
 
     def __init__(self, scratch, ports, count=1, hosts=None, **options):
         self.values = {
@@ -34,7 +34,7 @@ class Settings:
             "defaultLeader": "node0",
             "dataDir": scratch.file("data"),
             "shmDir": scratch.tmpfs,
-            "confine": not binaries.counts_coverage(),
+            "confine": not binaries.is_instrumented(),
             "nodes": {},
         }
         for number in range(count):

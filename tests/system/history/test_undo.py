@@ -46,7 +46,8 @@ class Mistake:
         """An undo that waits for its answer: (process, the terminal's other end)."""
         ours, theirs = os.openpty()
         # A shell's background job, such as this test run, may ignore SIGINT.
-        command = ["env", "--default-signal=INT", *prefix, INSIC, *self.words, *self.keys]
+        command = ["env", "--default-signal=INT", *prefix, self.insic.program]
+        command += [*self.words, *self.keys]
         with subprocess.Popen(
             command, stdin=theirs, stderr=subprocess.PIPE, start_new_session=True
         ) as process:
@@ -289,9 +290,8 @@ def test_a_reverted_schedule_gets_a_warning(mistake):
 
 @pytest.mark.extra
 @pytest.mark.root
-def test_root_works_as_the_owner_of_the_data_directory(mistake, tmp_path):
-    if subprocess.run(["test", "-x", INSIC], user=NOBODY, check=False).returncode != 0:
-        pytest.skip("other users cannot reach the programs")
+def test_root_works_as_the_owner_of_the_data_directory(mistake, tmp_path, public_programs):
+    mistake.insic.program = f"{public_programs}/insic"
     os.chown(mistake.folder.parent, NOBODY, NOBODY)  # but the node in it is root's
     assert mistake.undo(*mistake.keys, "--yes").status == 0
     backup = tmp_path / "backup"

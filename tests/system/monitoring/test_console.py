@@ -103,7 +103,6 @@ def test_behind_a_proxy_that_adds_a_prefix(open_console, relay, api, token, path
 # ---- tokens
 
 
-@pytest.mark.gate
 def test_a_token_is_checked_and_kept_nowhere(open_console, shared, api, token):
     console = open_console(shared)
     expect(api.set("secret", "recipe"), 200)
@@ -1221,7 +1220,6 @@ def test_an_error_is_listed_without_its_stack(console, api, token):
     assert console.run("((e) => e.scrollHeight <= e.clientHeight)(view.querySelector('pre'))")
 
 
-@pytest.mark.gate
 def test_a_queue_from_its_creation_to_its_deletion(open_console, relay, api, token):
     console = open_console(relay)
     console.sign_in(token)
@@ -1277,7 +1275,6 @@ def test_a_queue_from_its_creation_to_its_deletion(open_console, relay, api, tok
     expect(api.queue_length("mail"), 404, "QUEUE_NOT_FOUND")
 
 
-@pytest.mark.gate
 def test_long_markup_stays_text_and_fits_a_phone(console, api, token):
     text = MARKUP + "x" * 400
     for answer in (

@@ -2,6 +2,7 @@
 tests/unit/base/test_confine.c tries the policy itself, and most other tests run confined."""
 
 import ctypes
+import functools
 import os
 import re
 import shutil
@@ -41,6 +42,12 @@ for name in sys.argv[1].split():
 assert library.seccomp_load(rules) == 0
 os.execv(sys.argv[2], sys.argv[2:])
 """
+
+
+@pytest.fixture
+def make_cluster(make_cluster):
+    """Confines instrumented programs, too."""
+    return functools.partial(make_cluster, confine=True)
 
 
 def ctl(node, *words):

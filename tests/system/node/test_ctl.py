@@ -172,11 +172,12 @@ def test_which_of_several_nodes_is_meant_must_be_said(make_cluster):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to be somebody else")
-def test_strangers_are_kept_out(cluster, node):
+def test_strangers_are_kept_out(cluster, node, public_programs):
     """The socket's folder is private. Were it not, its mode would do, and then the peer's user."""
     path = os.path.join(node.data, "run", "control.sock")
     assert os.stat(path).st_mode & 0o777 == 0o600
-    run = ctl(cluster, "status", user=65534, env={"PATH": os.environ["PATH"]})
+    insid = f"{public_programs}/insid"
+    run = ctl(cluster, "status", executable=insid, user=65534, env={"PATH": os.environ["PATH"]})
     assert run.returncode in (1, 2) and run.stdout == ""
 
 

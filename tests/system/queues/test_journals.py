@@ -337,6 +337,7 @@ def test_steps_may_exceed_a_quota_and_pops_show_when_little_of_that_is_left(shar
     assert "crowded" not in take(api)
 
 
+@pytest.mark.sanitized
 def test_steps_may_exceed_a_small_cache_whose_journals_hold_less(make_cluster):
     cluster = make_cluster(1, cache={"maxBytes": "1MiB"}).start()
     with closing(cluster.tenant("jobs")) as client:
