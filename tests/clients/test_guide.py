@@ -77,7 +77,7 @@ def shell(shared, token, tmp_path):
 
 
 def test_a_fixed_api_key_works(shell, root):
-    (script,) = scripts("guide/clients.md", "sh", "A fixed API key")
+    (script,) = scripts("reference/clients.md", "sh", "A fixed API key")
     printed = shell.run(f"ROOT_TOKEN={root.token}\n{script}insic set a fixed && insic get a")
     assert printed.split()[-1] == "fixed"
 

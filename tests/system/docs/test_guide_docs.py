@@ -28,7 +28,7 @@ def shell(shared, token, tmp_path):
 
 def test_the_first_script_creates_a_key(shared, shared_cluster, tmp_path):
     shutil.copy(shared_cluster.config_path, tmp_path / "cluster.yaml")
-    prepare, _ = scripts("guide/clients.md")
+    (prepare,) = scripts("guide/clients.md")
     prepare = prepare.replace(":8443", f":{shared.http_port}")
     assert Shell(tmp_path, shared, "").run(prepare + "insic set greeting hello") == "OK\n"
 
