@@ -278,7 +278,7 @@ func (m *model) begin(writes []*modelWrite) {
 	for _, w := range writes {
 		w.id, m.callers[w.caller] = len(m.writes), w
 		m.writes = append(m.writes, w)
-		if w.ahead = m.client.merger.doubts.ahead([]subject{w.subject}); len(w.ahead) > 1 {
+		if w.ahead = m.client.merger.doubts.blocking([]subject{w.subject}); len(w.ahead) > 1 {
 			if m.seen["a key is in two pipelines in doubt"]++; m.plant == "a write waits for one pipeline only" {
 				w.ahead = w.ahead[len(w.ahead)-1:]
 			}
@@ -481,7 +481,7 @@ func (m *model) plantFault(f *modelFlight, failure error) {
 	switch {
 	case m.plant == "a node's refusal ends the doubt" && len(f.responses) == 1 && !f.isUnknown && !isPage,
 		m.plant == "a proxy's second refusal ends the doubt" && len(f.responses) == 2 && !f.isUnknown && isPage:
-		p.dissolve()
+		p.releaseCalls()
 	case m.plant == "the doubt ends with the timeout" && m.now.After(p.timeout),
 		m.plant == "the doubt ends with the last caller" && p.waiting == 0,
 		m.plant == "a doubt after refusals ends with the last caller" && p.waiting == 0 && !f.isUnknown:
@@ -491,16 +491,16 @@ func (m *model) plantFault(f *modelFlight, failure error) {
 	case m.plant == "refusals end the wait soon after a cut" && p.isRefused():
 		p.openGate()
 	case m.plant == "a bare attempt has no unknown outcome" && len(f.responses) > 1 && p.stage == stageBare:
-		p.isUnknown = false
+		p.hasUnknownOutcome = false
 	case m.plant == "each refusal is an unknown outcome":
-		p.isUnknown = true
+		p.hasUnknownOutcome = true
 	}
 }
 
 // judge holds the calls that have just ended to the invariant, and to the errors of a single call.
 func (m *model) judge(f *modelFlight) {
 	for _, w := range f.writes {
-		if f.judged[w] || !w.call.isOver {
+		if f.judged[w] || !w.call.hasEnded {
 			continue
 		}
 		f.judged[w], w.isMisled = true, !f.isUnknown && f.request == nil && !f.isFree
@@ -514,7 +514,7 @@ func (m *model) judge(f *modelFlight) {
 func (m *model) advance(f *modelFlight, hasFaults bool) {
 	if f.request != nil {
 		if m.conclude(f, hasFaults); f.p.stage != stageOver {
-			if f.due = f.p.rest(m.now, firstPause); f.due.Equal(f.p.expiry()) {
+			if f.due = f.p.planNextAttempt(m.now, firstPause); f.due.Equal(f.p.expiry()) {
 				m.seen["a pipeline rests"]++
 			}
 			m.judge(f)
@@ -541,7 +541,7 @@ func (m *model) pass(d time.Duration) {
 		return !isAwaited && !m.now.Before(r.expiry)
 	})
 	for _, f := range m.flights {
-		f.p.hurry(m.now)
+		f.p.cutForWriters(m.now)
 	}
 }
 
