@@ -3,16 +3,29 @@
 // npm runs this as the script `prepare` when it packs, or installs from a folder or from git.
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { basename, join } from "node:path";
 
-function compile(...options) {
-  const command = ["node_modules/typescript/bin/tsc", "-p", "tsconfig.build.json", ...options];
-  if (spawnSync(process.execPath, command, { stdio: "inherit" }).status !== 0) process.exit(1);
+const RELATIVE_IMPORT = /"\.\.?\/(?:\w+\/)*([\w.-]+\.js)"/g;
+
+/** Compiles into one flat folder, because programs serve its files to browsers by their names. */
+function compile(folder, ...options) {
+  const nested = join(folder, "nested");
+  const tsc = ["node_modules/typescript/bin/tsc", "-p", "tsconfig.build.json", "--outDir", nested];
+  const { status } = spawnSync(process.execPath, [...tsc, ...options], { stdio: "inherit" });
+  if (status !== 0) process.exit(1);
+  for (const path of readdirSync(nested, { recursive: true })) {
+    if (!/\.[jt]s$/.test(path)) continue;
+    const text = readFileSync(join(nested, path), "utf8").replace(RELATIVE_IMPORT, '"./$1"');
+    writeFileSync(join(folder, basename(path)), text, { flag: "wx" }); // Names must be unique.
+  }
+  rmSync(nested, { recursive: true });
 }
 
 rmSync("dist", { recursive: true, force: true });
-compile();
+compile("dist");
 compile(
-  ...["--outDir", "dist/cjs", "--module", "commonjs", "--moduleResolution", "bundler"],
+  "dist/cjs",
+  ...["--module", "commonjs", "--moduleResolution", "bundler"],
   ...["--verbatimModuleSyntax", "false", "--noCheck"],
 );
 // Node.js and bundlers read only the nearest package.json.

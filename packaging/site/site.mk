@@ -14,7 +14,7 @@ $(SITE_TOOLS)/node_modules/.package-lock.json: $(wildcard packaging/site/package
 	$(Q)cd $(SITE_TOOLS) && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error >/dev/null
 
 $(SITE_TOOLS)/typescript/README.md: $(SITE_TOOLS)/node_modules/.package-lock.json $(JS_DEPS) \
-		packaging/site/typedoc.json $(wildcard clients/js/src/*.ts)
+		packaging/site/typedoc.json $(JS_SOURCES)
 	$(call say,TYPEDOC,clients/js)
 	$(Q)$(SITE_TOOLS)/node_modules/.bin/typedoc --options packaging/site/typedoc.json --out $(@D)
 

@@ -68,7 +68,9 @@ function describeMembers(name, type, isInput, outer) {
 
 for (const [entry, file] of Object.entries(read("package.json").exports)) {
   const { name: module } = path.parse(file.default ?? file);
-  const source = program.getSourceFile(path.join(folder, "src", `${module}.ts`));
+  const source = program.getSourceFile(
+    config.fileNames.find((name) => path.parse(name).name === module),
+  );
   for (const exported of checker.getExportsOfModule(checker.getSymbolAtLocation(source))) {
     const name = `${path.join("insi", entry)}: ${exported.name}`;
     const isAlias = exported.flags & ts.SymbolFlags.Alias;

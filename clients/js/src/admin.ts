@@ -2,7 +2,7 @@ import { guard } from "./arguments.js";
 import { download } from "./blobs.js";
 import { OutcomeUnknown } from "./errors.js";
 import { tagOf, warnOnce } from "./options.js";
-import { post, type CallOptions, type Transport } from "./transport.js";
+import { post, type CallOptions, type Transport } from "./net/transport.js";
 
 export type Right = "read" | "write" | "publish" | "subscribe";
 

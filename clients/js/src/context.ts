@@ -1,9 +1,9 @@
 import { Closed } from "./errors.js";
-import { OrderedWrites } from "./ordered.js";
+import { OrderedWrites } from "./net/ordered.js";
 import type { Settings } from "./settings.js";
 import { Scope, sleep } from "./time.js";
-import { inBackground } from "./tracer.js";
-import { Transport } from "./transport.js";
+import { inBackground } from "./net/tracer.js";
+import { Transport } from "./net/transport.js";
 
 /** The seconds for which an ending client or worker waits for a grant that may be on its way. */
 const GRACE = 1;

@@ -1,7 +1,7 @@
 import { tagOf } from "./options.js";
 import { Stream, type StreamOptions } from "./stream.js";
 import { checkPattern } from "./topics.js";
-import type { Feature, Transport } from "./transport.js";
+import type { Feature, Transport } from "./net/transport.js";
 import { decode } from "./value.js";
 
 export interface TopicEvent {

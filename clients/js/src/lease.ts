@@ -1,8 +1,8 @@
 import { LeaseLost, type InsiError } from "./errors.js";
 import { Extensions } from "./extensions.js";
-import { isVerdict } from "./failures.js";
+import { isVerdict } from "./net/failures.js";
 import { backoff, now, onAbort, sleep, unlessAborted } from "./time.js";
-import { post, type Transport } from "./transport.js";
+import { post, type Transport } from "./net/transport.js";
 
 /** The server's limit, in seconds. */
 const LONGEST_TTL = 24 * 3600;

@@ -2,10 +2,11 @@
 
 import type { Context } from "./context.js";
 import { Conflict, QueueEmpty } from "./errors.js";
-import { Moved } from "./failures.js";
-import type { HttpRequest } from "./stack.js";
+import { Moved } from "./net/failures.js";
+import type { HttpRequest } from "./net/stack.js";
 import { backoff, now, onAbort, Scope, sleep } from "./time.js";
-import { post, type CallOptions, type Policy, type Reply, type Transport } from "./transport.js";
+import { post, type CallOptions, type Reply } from "./net/transport.js";
+import type { Policy, Transport } from "./net/transport.js";
 
 /** The longest wait of one request. The server allows 60 s, but a frozen node costs all of it. */
 export const HOLD = 10;

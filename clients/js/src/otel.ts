@@ -6,7 +6,7 @@ import type { Attributes, Context, Link, TracerProvider } from "@opentelemetry/a
 import type { Span as OtelSpan, TextMapGetter } from "@opentelemetry/api";
 
 import { pickOptions, warnOnce } from "./options.js";
-import type { JobHeaders, Operation, Span, Tracer } from "./tracer.js";
+import type { JobHeaders, Operation, Span, Tracer } from "./net/tracer.js";
 
 export interface TracingOptions {
   /** Makes the span of an attempt a child of its push, so both are in one trace. It is linked anyway. */

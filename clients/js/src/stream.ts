@@ -1,12 +1,12 @@
 // Follows a stream of Server-Sent Events from node to node.
 
-import { Attempts } from "./attempts.js";
+import { Attempts } from "./net/attempts.js";
 import { AuthenticationFailed, BadResponse, InsiError, Unavailable } from "./errors.js";
-import { Exchange } from "./exchange.js";
-import { isEndpointRefusal } from "./failures.js";
+import { Exchange } from "./net/exchange.js";
+import { isEndpointRefusal } from "./net/failures.js";
 import { backoff, now, Scope, sleep } from "./time.js";
-import { NoToken, SignedOut } from "./token.js";
-import { withQuery, type Feature, type Query, type Transport } from "./transport.js";
+import { NoToken, SignedOut } from "./net/token.js";
+import { withQuery, type Feature, type Query, type Transport } from "./net/transport.js";
 
 export interface StreamOptions {
   /** The cursor after which to resume. */

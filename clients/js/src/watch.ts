@@ -1,7 +1,7 @@
 import { Closed } from "./errors.js";
 import { Stream, type StreamOptions } from "./stream.js";
 import { onAbort } from "./time.js";
-import type { CallOptions, Transport } from "./transport.js";
+import type { CallOptions, Transport } from "./net/transport.js";
 import { decode, kindName, type Kind, type Value } from "./value.js";
 
 export interface WatchOptions extends StreamOptions {

@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 
 import { expect, test } from "vitest";
 
-import { Times } from "../src/cron.js";
+import { Times } from "../src/jobs/cron.js";
 
 interface Case {
   name: string;

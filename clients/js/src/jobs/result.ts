@@ -1,0 +1,113 @@
+// Waiting for the result of a job.
+
+import { JobFailed, NotFound, QueueNotFound } from "../errors.js";
+import { ifMissing } from "../net/failures.js";
+import type { Item } from "./queue.js";
+import { now, Scope, sleep } from "../time.js";
+import { withQuery, type Transport } from "../net/transport.js";
+import { entryOf, fitsKey, type Entry, type EntryBody } from "../value.js";
+import { watch } from "../watch.js";
+
+/** The seconds between two checks. Nothing announces that a job has become a dead letter. */
+const PERIOD = 1;
+
+/** Each long poll or watch has a connection. Beyond this many, a wait has only its checks. */
+const MANY_CONNECTIONS = 100;
+
+/** A job can escape one check by its ack, and one more if it was a dead letter that is retried. */
+const CHECKS = 3;
+
+let connections = 0;
+
+export const resultKey = (queue: string, id: string) => `${queue}/result/${id}`;
+
+/** How to find one job. Both calls may throw QueueNotFound. */
+export interface Search {
+  inQueue: () => Promise<Item | undefined>;
+  inDeadLetters: () => Promise<Item | undefined>;
+}
+
+export async function waitForResult(
+  transport: Transport,
+  queue: string,
+  id: string,
+  search: Search,
+  wait: number,
+  signal: AbortSignal | undefined,
+): Promise<Entry | undefined> {
+  const key = resultKey(queue, id);
+
+  async function check(): Promise<Entry | undefined> {
+    for (let checks = 0; checks < CHECKS; checks++) {
+      const read = fitsKey(key) && transport.read<EntryBody>("/cache/get", { key }, { signal });
+      const body = read && (await read.catch(ifMissing));
+      if (body) return entryOf("cache", key, body);
+      if (await search.inQueue().catch(ifNoQueue)) return undefined;
+      const letter = await search.inDeadLetters().catch(ifNoQueue);
+      if (letter) throw new JobFailed(`job ${id} of '${queue}' has failed`, letter.error);
+    }
+    throw new NotFound(`'${queue}' has no job ${id}, and no result of it`);
+  }
+
+  if (!(wait >= 0)) throw new RangeError("wait must be a number of seconds, 0 or more");
+  const end = now() + wait;
+  let entry = await check();
+  if (entry || now() >= end) return entry;
+
+  const scope = new Scope(transport.closed, signal);
+  let pause = new Scope(scope.signal);
+  let isConnected = false;
+  let isWatching = false;
+  try {
+    while (!entry && now() < end) {
+      if (!isConnected && connections < MANY_CONNECTIONS && fitsKey(key)) {
+        isConnected = true;
+        connections++;
+      }
+      const [began, turn] = [now(), Math.min(PERIOD, end - now())];
+      if (isWatching || !isConnected) {
+        await sleep(turn, pause.signal);
+        pause.detach();
+        pause = new Scope(scope.signal);
+      } else {
+        entry = await pollKey(transport, key, turn, signal);
+        isWatching = !entry && now() - began < turn / 2; // A node before 0.6.0 does not wait.
+        if (isWatching) void watchKey(transport, key, scope.signal, () => pause.abort());
+      }
+      entry ??= await check();
+    }
+    return entry;
+  } finally {
+    if (isConnected) connections--;
+    scope.abort();
+  }
+}
+
+/** A long poll of the cache entry. */
+async function pollKey(transport: Transport, key: string, wait: number, signal?: AbortSignal) {
+  const path = withQuery("/cache/get", { key, wait: Math.max(wait, 0.001).toFixed(3) });
+  const patience = transport.patience + wait;
+  const reply = await transport
+    .send<EntryBody>(
+      { method: "GET", path },
+      { effect: "none", semaphore: "none", patience, signal },
+    )
+    .catch(ifMissing);
+  return reply && entryOf("cache", key, reply.body);
+}
+
+/** Calls `wake` when the cache entry exists, until the signal. */
+async function watchKey(transport: Transport, key: string, signal: AbortSignal, wake: () => void) {
+  try {
+    for await (const { changes } of watch(transport, key, { of: "cache", exact: true, signal })) {
+      if (changes.length > 0) wake();
+    }
+  } catch {
+    // The checks find the result without the watch, and report what is wrong with the cluster.
+  }
+}
+
+function ifNoQueue(error: unknown): undefined {
+  if (!(error instanceof QueueNotFound)) throw error;
+  return undefined;
+}

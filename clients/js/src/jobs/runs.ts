@@ -1,0 +1,82 @@
+// The past runs of a queue with `keepRuns`.
+
+import type { JobHeaders } from "../net/tracer.js";
+import type { CallOptions, Transport } from "../net/transport.js";
+import { decode, Payload, type Value } from "../value.js";
+
+export interface RunsOptions extends CallOptions {
+  /** Only the runs of the job with this id. For those of all jobs, leave it out. */
+  job?: string | undefined;
+}
+
+export type Outcome =
+  "failed" | "completed" | "dead" | "expired" | "removed" | "moved" | "cancelled";
+
+type RunBody = Pick<Run, "job" | "outcome" | "attempt" | "consumer" | "error" | "held" | "age"> & {
+  ended_ago: number;
+  value?: string;
+  preview?: string;
+  encoding?: string;
+  bytes: number;
+  priority?: number;
+  order_key?: string;
+  headers?: JobHeaders;
+};
+
+/** The record that an attempt has failed, or that a job has left its queue. */
+export class Run extends Payload<Value | undefined> {
+  /** The job's id. */
+  readonly job: string;
+  readonly outcome: Outcome;
+  /** 0 if the job was never popped. */
+  readonly attempt: number;
+  readonly consumer: string | undefined;
+  readonly error: string | undefined;
+  /** The seconds since the run's end. */
+  readonly endedAgo: number;
+  /** The seconds from the pop to the end, if that is known. */
+  readonly held: number | undefined;
+  /** The seconds since the push, if that is known. */
+  readonly age: number | undefined;
+  /** The beginning of the value, if it was kept in place of `value` and `headers`. */
+  readonly preview: Value | undefined;
+  /** The bytes of the whole value. */
+  readonly size: number;
+  readonly priority: number;
+  readonly orderKey: string | undefined;
+  readonly headers: JobHeaders;
+
+  /** @internal */
+  constructor(body: RunBody) {
+    super(body.value && decode(body.value, body.encoding));
+    this.job = body.job;
+    this.outcome = body.outcome;
+    this.attempt = body.attempt;
+    this.consumer = body.consumer;
+    this.error = body.error;
+    this.endedAgo = body.ended_ago;
+    this.held = body.held;
+    this.age = body.age;
+    this.preview = body.preview && decode(body.preview, body.encoding);
+    this.size = body.bytes;
+    this.priority = body.priority ?? 0;
+    this.orderKey = body.order_key;
+    this.headers = body.headers ?? {};
+  }
+}
+
+const NEEDS_RUNS = [11, "listing past runs"] as const;
+
+export async function* listRuns(transport: Transport, key: string, options?: RunsOptions) {
+  await transport.needLevel(...NEEDS_RUNS, options);
+  const query = { key, job: options?.job };
+  for await (const body of transport.pages<RunBody>("/queue/runs", query, options)) {
+    yield new Run(body);
+  }
+}
+
+export async function oldestRun(transport: Transport, key: string, options?: CallOptions) {
+  await transport.needLevel(...NEEDS_RUNS, options);
+  const query = { key, limit: 1 };
+  return (await transport.read<{ oldest?: number }>("/queue/runs", query, options)).oldest;
+}
