@@ -1,0 +1,79 @@
+// Keeps the runs that have outlived their lease, for the job's next attempt in the same worker.
+//
+// A handler that blocks the event loop loses its lease, often to its own worker's waiting pop.
+// Another run would end in the same way. So the next attempt commits the work of the earlier run,
+// or else gets a lease that outlasts the stall.
+
+import { HOLD } from "../line.js";
+import { sleep } from "../time.js";
+import type { Tx } from "../transaction.js";
+import type { Job } from "./job.js";
+
+export interface FinishedStep {
+  /** The result, as JSON. */
+  value: string;
+  tx: Tx;
+}
+
+/** Resolves when a run has ended: to the calls of its handler, if their ack came too late. */
+export type Unacked = Promise<Tx | undefined>;
+
+/** An attempt that the worker has begun. */
+export interface KeptRun {
+  job: Job;
+  unacked: Unacked;
+}
+
+const unrecorded = new WeakMap<Job, Map<string, FinishedStep>>();
+
+/** The attempt's finished steps whose commit is in flight, or has found the lease lost. */
+export function unrecordedSteps(job: Job): Map<string, FinishedStep> {
+  const steps = unrecorded.get(job) ?? new Map<string, FinishedStep>();
+  unrecorded.set(job, steps);
+  return steps;
+}
+
+/** Hands a job the unrecorded steps of its preceding run, and resolves to that run's calls. */
+export async function inherit(job: Job, { job: earlier, unacked }: KeptRun): Unacked {
+  const calls = earlier.heedsLoss || earlier.returning ? undefined : await unacked;
+  const steps = unrecorded.get(earlier);
+  if (steps) unrecorded.set(job, new Map(steps));
+  return calls;
+}
+
+/** The id that the job's preceding pop has got. An attempt's id ends with the count of pops. */
+const precedingId = (job: Job) => job.attemptId.replace(/\d*$/, (count) => String(+count - 1));
+
+/** The part of an id that all attempts of a job share. */
+const itemId = (job: Job) => job.attemptId.replace(/\d*$/, "");
+
+/** The latest run of each job in one worker. */
+export class KeptRuns {
+  readonly #runs = new Map<string, KeptRun>(); // by `itemId`
+
+  /** `popsEnded` aborts when the worker can get no further job. */
+  constructor(readonly popsEnded: AbortSignal) {}
+
+  /** Begins an attempt with `perform`, which gets the run that the job may inherit from. */
+  begin(job: Job, perform: (earlier: KeptRun | undefined) => Unacked): Unacked {
+    const key = itemId(job);
+    const last = this.#runs.get(key);
+    // If another worker has had the job in between, it may have written a part of its work. So
+    // the job runs again, with a lease that keeps the workers from passing it around.
+    const isOvertaken = last && last.job.attemptId !== precedingId(job);
+    if (last?.job.lease.neededTtl) {
+      const ttl = Math.max(last.job.leastLease, isOvertaken ? last.job.lease.neededTtl : 0);
+      if (ttl > job.lease.ttl) job.lengthenLease(ttl);
+    }
+    const unacked = perform(isOvertaken ? undefined : last);
+    this.#runs.set(key, { job, unacked });
+    void unacked.then((calls) => this.#forget(key, job, calls));
+    return unacked;
+  }
+
+  /** A run that has something to pass on stays for one more pop, which may bring its job back. */
+  async #forget(key: string, job: Job, calls: Tx | undefined): Promise<void> {
+    if (calls || job.leastLease || unrecorded.get(job)?.size) await sleep(HOLD, this.popsEnded);
+    if (this.#runs.get(key)?.job === job) this.#runs.delete(key);
+  }
+}
