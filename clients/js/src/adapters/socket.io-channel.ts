@@ -20,7 +20,7 @@ export type Receiver = (message: Message) => void;
 
 interface Request {
   nsp: string;
-  /** Its place in the topic, once it has come back. */
+  /** The message's place in the topic, once it has come back. */
   position?: number;
   answered: Set<string>;
   onResponse: (data: Data) => void;
@@ -57,7 +57,7 @@ export class Channel {
   readonly #outbox: Outbox;
   readonly #assembler = new Assembler();
   readonly #stop = new AbortController();
-  /** It aborts once all members are known. */
+  /** This signal aborts once all members are known. */
   readonly #meeting = new AbortController();
   readonly #startedAt = now();
   /** The number of messages so far. Indexes would not do, because a restore rewinds them. */

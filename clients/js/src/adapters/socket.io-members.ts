@@ -22,9 +22,9 @@ interface Member {
   since: number;
   timeout: number;
   deadline: number;
-  /** It is kept until its deadline, so that a late heartbeat does not bring it back. */
+  /** The member is kept until its deadline, so that a late heartbeat does not bring it back. */
   hasLeft: boolean;
-  /** Its process, if that was seen running here. The pids of a cloned VM only seem to be local. */
+  /** The member's process, if it was seen running here. A cloned VM's pids only seem local. */
   process: ProcessId | undefined;
 }
 

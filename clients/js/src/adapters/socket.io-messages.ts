@@ -24,7 +24,7 @@ export const Type = {
   /** The response of a server that lacks the namespace. 0.7.0 has none from here on. */
   NO_NAMESPACE: 100,
   PART: 101,
-  /** Its sender has counted a silent server as gone. 0.8.0 ignores it. */
+  /** The sender has counted a silent server as gone. 0.8.0 ignores this message. */
   GONE: 102,
 } as const;
 
@@ -36,7 +36,7 @@ export interface Data {
   close?: boolean;
   sockets?: unknown[];
   clientCount?: number;
-  /** Of a heartbeat: its number, and the milliseconds of silence after which its sender is gone. */
+  /** A heartbeat's number, and the milliseconds of silence after which its sender is gone. */
   beat?: number;
   timeout?: number;
   process?: ProcessId | undefined;

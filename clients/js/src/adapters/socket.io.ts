@@ -1,4 +1,5 @@
 // An adapter for Socket.IO, on the events of INSI: new Server({ adapter: createAdapter() })
+/** @module socket.io */
 
 import type { Namespace, Socket } from "socket.io";
 import { Adapter, type BroadcastOptions, type Room } from "socket.io-adapter";

@@ -11,7 +11,7 @@ interface SharedAck {
 
 /** Returns a function that acknowledges an attempt, with the outcomes of a call of its own. */
 export function acker(transport: Transport, key: string): (id: string) => Promise<void> {
-  let open: SharedAck | undefined; // further acks may still join it
+  let open: SharedAck | undefined; // the shared ack that further acks may still join
 
   async function send(ids: string[]): SharedAck["reply"] {
     // A microtask costs a single ack no time, and lets the jobs that end with it join.

@@ -5,7 +5,7 @@ import { randomName } from "../net/transport.js";
 const SUFFIX_CHARACTERS = 8;
 const LONGEST_LABEL = 128 - 1 - SUFFIX_CHARACTERS;
 
-/** Browsers have none. */
+/** Browsers have no `process`. */
 const { process } = globalThis as {
   process?: { pid?: number; getBuiltinModule?(name: "os"): { hostname(): string } | undefined };
 };
@@ -15,7 +15,7 @@ function hostAndProcess(): string {
   try {
     host = process?.getBuiltinModule?.("os")?.hostname() ?? host;
   } catch {
-    // Deno needs a permission for it. The suffix alone makes the name unique.
+    // Deno needs a permission for the host name. The suffix alone makes the name unique.
   }
   return `${host.replace(/[^ -~]/g, "?").slice(0, 64)}:${process?.pid ?? 0}`;
 }

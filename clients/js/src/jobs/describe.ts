@@ -11,7 +11,7 @@ const FOREIGN_FRAME = /node_modules|[( ]node:|\((<anonymous>|index \d+)\)/;
 
 const sizeOf = (text: string) => new TextEncoder().encode(text).length;
 
-/** It cuts at a character. */
+/** Cuts a text to `size` bytes, between two characters. */
 function cut(text: string, size: number): string {
   const bytes = new Uint8Array(size);
   const { written } = new TextEncoder().encodeInto(text, bytes);
@@ -50,7 +50,7 @@ export function describe(error: unknown): string {
       .flatMap((line) => (/^\s+at |@.*:\d+$/.test(line) ? `\n${line}` : []));
     causes = causesOf(error);
   } catch {
-    // This must not prevent the nack.
+    // A faulty error must not prevent the nack.
   }
   if (!causes && sizeOf(text.split("\n", 1).join()) >= MOST_BYTES) return cut(text, MOST_BYTES);
   // Programs may parse the text, so it yields to the rest only if it must be cut anyway.

@@ -15,16 +15,16 @@ const isGone = (error: unknown) => error instanceof LeaseLost || error instanceo
 
 /** Throws unless a commit that holds the job may begin. */
 export function checkHold(job: Job): void {
-  job.checkWanted();
+  job.checkNotDropped();
   // The cluster would lease a returned job again.
   if (job.isSettled) throw new LeaseLost(`the job of '${job.queue}' was acknowledged or returned`);
 }
 
 /**
- * Waits for the commits so far that hold these jobs; undefined if there are none. It rejects after
- * `timeout` without any success, so that an outage ends a line.
+ * Waits for the commits so far that hold these jobs; undefined if there are none. The wait rejects
+ * after `timeout` without any success, so that an outage ends all waiting commits.
  */
-export function turnAfterHolds(
+export function waitForEarlierHolds(
   jobs: Job[],
   timeout: number,
   signal: AbortSignal | undefined,
@@ -53,7 +53,7 @@ function noteOrderedSuccess(job: Job, began: number): void {
   );
 }
 
-/** Follows a commit that holds the job by its call at `place`. */
+/** Notes the outcome of a commit whose call at `place` holds the job. */
 export function watchHold(
   job: Job,
   place: number,
@@ -68,7 +68,7 @@ export function watchHold(
         if (isOrdered) noteOrderedSuccess(job, began);
       },
       (error: unknown) => {
-        if (isGone(error) && error.call === place) job.showLoss(error);
+        if (isGone(error) && error.call === place) job.noteSeenLoss(error);
       },
     ),
   );
@@ -78,7 +78,7 @@ export function watchHold(
  * A callback cannot await its commit, and the end of its job must not end the process. `holds` tells
  * whether the call at a place holds a job.
  */
-export function excuseLoss<Result>(
+export function markLossHandled<Result>(
   commit: Promise<Result>,
   holds: (place: number) => boolean,
 ): Promise<Result> {

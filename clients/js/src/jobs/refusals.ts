@@ -7,7 +7,7 @@ import { backoff, now, sleep } from "../time.js";
 import { NoToken } from "../net/token.js";
 import type { Transport } from "../net/transport.js";
 
-/** The seconds for which a refused call is repeated at least. Tests shorten them. */
+/** The seconds for which a refused call is repeated at least. Tests shorten this time. */
 export const REFUSAL = { patience: 60 };
 
 export class Refusals {

@@ -21,7 +21,7 @@ let connections = 0;
 
 export const resultKey = (queue: string, id: string) => `${queue}/result/${id}`;
 
-/** How to find one job. Both calls may throw QueueNotFound. */
+/** The calls that find one job. Both calls may throw QueueNotFound. */
 export interface Search {
   inQueue: () => Promise<Item | undefined>;
   inDeadLetters: () => Promise<Item | undefined>;

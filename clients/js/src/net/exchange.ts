@@ -13,7 +13,7 @@ const UPLOAD_STALL = 1;
 export interface Observer {
   /** The exchange begins to wait for the head of its response, or for a piece of the body. */
   onWait(exchange: Exchange): void;
-  /** It waits no longer, with or without an answer. */
+  /** The sender waits no longer, with or without an answer. */
   onEnd(exchange: Exchange): void;
   onAnswer(): void;
 }

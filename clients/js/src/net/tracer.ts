@@ -7,9 +7,9 @@ export type JobHeaders = Readonly<Record<string, string>>;
 
 export interface Operation {
   type: "push" | "publish" | "process" | "run" | "step";
-  /** That of a queue, a topic, a task or a step. */
+  /** The name of a queue, a topic, a task or a step. */
   name: string;
-  /** The job's own. */
+  /** The job's own headers. */
   headers?: JobHeaders | undefined;
   job?: string | undefined;
   attempt?: number;
