@@ -355,8 +355,8 @@ def test_a_job_is_returned_once_without_await(then, method, argument, queue, att
 
     async def handle(job):
         begun.set()
-        job._send_nack = mock.AsyncMock(wraps=job._send_nack)
-        sends.append(job._send_nack)
+        job._attempt._send_nack = mock.AsyncMock(wraps=job._attempt._send_nack)
+        sends.append(job._attempt._send_nack)
         job.tx.set("k", "v")
         call = getattr(job, method)(argument)
         if "task" in then:

@@ -15,7 +15,7 @@ from insi._net.runtime import Flag
 def test_a_worker_does_not_overtake_the_nack_of_a_sleep(db: insi.Client) -> None:
     async def main() -> None:
         async def handle(job: insi.aio.Job) -> None:
-            job._send_nack = send_nack = mock.AsyncMock(wraps=job._send_nack)
+            job._attempt._send_nack = send_nack = mock.AsyncMock(wraps=job._attempt._send_nack)
             sleep = asyncio.create_task(job.sleep("nap", 600))
             assert await job.lost.wait(30)  # the sleep has begun to postpone the job
             begun.set_result((sleep, send_nack))
@@ -42,7 +42,7 @@ def test_a_short_lease_is_renewed_before_the_worker_checks_its_jobs(
 
     def handle(job: insi.Job) -> None:
         job.extend(2.9)
-        lost = job._inner._lease.lost
+        lost = job._inner._attempt.lease.lost
         first = lost._expiry
         until(lambda: lost or lost._expiry > first)
         losses.append(bool(lost))
