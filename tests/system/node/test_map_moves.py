@@ -299,6 +299,8 @@ def test_a_write_that_finds_no_page_costs_a_restart_of_its_worker(on_tmpfs):
         assert expect(answer, 200).json["lost"] == []
     (line,) = node.log.wait_all("map_moved_to_disk", process="cacheq")
     assert "a write found no space" in line.text
+    ended = node.log.wait_for("child_exited", child="cacheq")
+    assert ended.fields["reason"] == "the tmpfs had no space for a page of its map"
     assert node.log.lacks("map_discarded")
     data.check()
 
