@@ -5,8 +5,12 @@
  * changes a record that the walk has not reached, it keeps the old one, or a note that there was
  * none, in the database "before" of the same map and in the same transaction (map_write.h). The
  * walk takes what it finds there instead of the current record. So what it reads is exactly the
- * state of the beginning. A large old record is kept in pieces (map_pinned.h), so that no write
- * takes long because of it.
+ * state of the beginning.
+ *
+ * A large old record is pinned, and saved in pieces (map_pinned.h), because one command may delete
+ * gigabytes. Meanwhile each write makes the map grow. So a commit saves twice as many pinned bytes
+ * as its own writes have added to the map. Its time thus stays in proportion to those writes, and
+ * the pins cost about half of their records' size in free pages, however much is written.
  *
  * Two threads: the map's owner begins and ends, and another thread may read in between. The map
  * stays open until the end.
@@ -30,7 +34,8 @@ bool map_copy_has_kept(const struct map_copy *copy);
 void map_copy_end(struct map_copy **copy);
 
 /* For the owner: returns the bytes of large old records that still have to be saved for the copy.
- * map_copy_continue saves 256 KiB of them, with no transaction open. */
+ * map_copy_continue saves 256 KiB of them, with no transaction open. The owner must call it until
+ * none are left, because commits may save nothing. */
 uint64_t map_copy_missing_bytes(const struct map_copy *copy);
 void map_copy_continue(struct map_copy *copy);
 

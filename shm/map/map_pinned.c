@@ -4,10 +4,10 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/check.h"
 #include "shm/map/map_ahead.h"
-#include "shm/map/map_walk.h"
 
 #define MAP_PINNED_FIRST 4
 
@@ -77,26 +77,25 @@ void map_pinned_settle(struct map_pinned *pinned, bool is_committed)
     pinned_release(pinned);
 }
 
-void map_pinned_step(struct map_pinned *pinned)
+size_t map_pinned_step(struct map_pinned *pinned, size_t max_bytes)
 {
+    CHECK(pinned->count > 0 && pinned->committed == pinned->count);
     struct map_pinned_value *value = &pinned->list[0];
+    const size_t left = value->bytes - value->copied;
+    const size_t bytes = MIN(left, max_bytes);
+    const size_t ahead_bytes = MIN(left, 2 * bytes); /* this piece and the next one */
 
-    CHECK(pinned->committed == pinned->count);
-    if (pinned->count == 0)
-        return;
-    size_t left = value->bytes - value->copied;
-    size_t bytes = left < MAP_GAP_BYTES ? left : MAP_GAP_BYTES;
-    size_t ahead_bytes = left < 2 * bytes ? left : 2 * bytes; /* this piece and the next one */
     map_ahead_value(value->from + value->copied, ahead_bytes);
     map_ahead_value(value->into + 1 + value->copied, ahead_bytes);
     memcpy(value->into + 1 + value->copied, value->from + value->copied, bytes);
     value->copied += bytes;
     pinned->missing_bytes -= bytes;
-    if (value->copied < value->bytes)
-        return;
-    pinned_mark(value->into, MAP_KEPT_RECORD);
-    pinned_remove(pinned, 0);
-    pinned_release(pinned);
+    if (value->copied == value->bytes) {
+        pinned_mark(value->into, MAP_KEPT_RECORD);
+        pinned_remove(pinned, 0);
+        pinned_release(pinned);
+    }
+    return bytes;
 }
 
 void map_pinned_free(struct map_pinned *pinned)

@@ -4,7 +4,7 @@
  * database "before", and copies nothing. A read transaction pins the pages that hold the old value.
  * Later steps copy it from there, and the last one ends the transaction. That is possible because
  * the writer has the file mapped for writing (MDB_WRITEMAP), and the pages of a record stay where
- * they are until it changes.
+ * they are until it changes. Until the last step, LMDB reuses no page that the writer frees.
  *
  * Everything here belongs to the thread of the map's owner, except map_pinned_is_whole.
  */
@@ -44,8 +44,8 @@ int map_pinned_add(struct map_pinned *pinned, MDB_env *env, const MDB_val *value
 void map_pinned_drop(struct map_pinned *pinned, const uint8_t *into);
 /* The open transaction has ended. */
 void map_pinned_settle(struct map_pinned *pinned, bool is_committed);
-/* Copies the next MAP_GAP_BYTES, if there are any. */
-void map_pinned_step(struct map_pinned *pinned);
+/* Copies the next piece of the first value, which must exist, and returns the piece's size. */
+size_t map_pinned_step(struct map_pinned *pinned, size_t max_bytes);
 void map_pinned_free(struct map_pinned *pinned); /* at any point, with no transaction open */
 
 /* In any thread: whether the value at `into` is complete. */

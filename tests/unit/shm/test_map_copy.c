@@ -100,12 +100,13 @@ Test(map_copy, whatever_is_written_to_events_the_copy_is_the_state_of_its_beginn
     test_kind(MAP_EVENTS);
 }
 
-static void change_all(unsigned count, size_t bytes)
+/* Deletes the records if bytes is 0. */
+static void change_some(unsigned first, unsigned count, size_t bytes)
 {
     static uint8_t value[1u << 20];
     MDB_txn *txn;
     cr_assert_eq(map_write_begin(random_map, &txn), 0);
-    for (unsigned i = 0; i < count; i++) {
+    for (unsigned i = first; i < first + count; i++) {
         char text[24];
         int len = snprintf(text, sizeof(text), "%u", i);
         MDB_val key = {(size_t)len, text}, data = {bytes, value};
@@ -115,6 +116,11 @@ static void change_all(unsigned count, size_t bytes)
                      0);
     }
     cr_assert_eq(map_write_commit(random_map, map_applied_index(random_map) + 1), 0);
+}
+
+static void change_all(unsigned count, size_t bytes)
+{
+    change_some(0, count, bytes);
 }
 
 static int skip_record(enum map_database database, const MDB_val *key, const MDB_val *data,
@@ -193,7 +199,7 @@ Test(map_copy, a_large_record_that_changes_is_kept_in_short_steps)
     random_put_large("a", 10, 'x');
     random_put_large("b", 10, 'x');
     cr_assert_lt(random_growth(random_map), STEP_BYTES);
-    cr_assert_eq(map_copy_missing_bytes(copy), 2 * LARGE_BYTES);
+    cr_assert_gt(map_copy_missing_bytes(copy), 2 * LARGE_BYTES - STEP_BYTES);
     cr_assert_eq(map_copy_read(copy, UINT64_MAX, random_map_note, &copied, &is_over), 0);
     cr_assert_not(is_over, "it is not complete yet");
     while (map_copy_missing_bytes(copy) > 0) {
@@ -206,6 +212,50 @@ Test(map_copy, a_large_record_that_changes_is_kept_in_short_steps)
     map_copy_end(&copy);
     buf_fini(&plain);
     buf_fini(&copied);
+}
+
+static void finish_copy(struct map_copy **copy)
+{
+    bool is_over;
+    cr_assert_eq(map_copy_read(*copy, UINT64_MAX, NULL, NULL, &is_over), 0);
+    cr_assert(is_over);
+    cr_assert_not(map_copy_differs(*copy));
+    map_copy_end(copy);
+}
+
+/* A step of a job rewrites the whole job, and an append the whole value. A busy worker commits far
+ * more of them in a turn than one call of map_copy_continue saves. */
+Test(map_copy, large_records_that_change_again_and_again_do_not_inflate_the_map)
+{
+    enum { RECORDS = 32, BYTES = 300000, EACH_TURN = 4 };
+    struct map_copy *copy;
+    cr_assert_eq(map_open_writer(&random_map, random_folder, MAP_VALUES), 0);
+    change_all(RECORDS, BYTES);
+    cr_assert_eq(map_copy_begin(&copy, random_map), 0);
+    for (unsigned turn = 0; turn < 2 * RECORDS; turn++) {
+        change_some(turn * EACH_TURN % RECORDS, EACH_TURN, BYTES + turn);
+        map_copy_continue(copy);
+    }
+    cr_assert_lt(map_end(random_map), 3ul * RECORDS * BYTES, "records, old records, free pages");
+    finish_copy(&copy);
+}
+
+/* A few bytes for each record free a whole page. */
+Test(map_copy, small_writes_after_the_change_of_a_large_record_do_not_inflate_the_map)
+{
+    enum { RECORDS = 10000, BYTES = 100 };
+    struct map_copy *copy;
+    cr_assert_eq(map_open_writer(&random_map, random_folder, MAP_VALUES), 0);
+    random_put_large("a", LARGE_BYTES, 'x');
+    change_all(RECORDS, BYTES);
+    cr_assert_eq(map_copy_begin(&copy, random_map), 0);
+    random_put_large("a", 10, 'x');
+    while (map_copy_missing_bytes(copy) > 0) {
+        change_all(RECORDS, BYTES);
+        map_copy_continue(copy);
+    }
+    cr_assert_lt(map_end(random_map), 3 * LARGE_BYTES);
+    finish_copy(&copy);
 }
 
 static void expect_large(const char *name, size_t bytes, char content)
