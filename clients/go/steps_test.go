@@ -1,6 +1,7 @@
 package insi_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"math"
 	"math/big"
 	"runtime"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -17,15 +19,23 @@ import (
 
 // runOnce is workOnce for steps, which do not begin once the worker stops.
 func runOnce(t *testing.T, handle func(context.Context, *insi.Job) error, options ...insi.QueueOption) *insi.Client {
-	db := connect(t, insi.WithLogger(slog.New(slog.DiscardHandler)))
+	db, _ := runUntilStop(t, func(ctx context.Context, job *insi.Job, _ func()) error { return handle(ctx, job) }, options...)
+	return db
+}
+
+// runUntilStop is runOnce for a handler that may stop its worker. It also returns the log.
+func runUntilStop(t *testing.T, handle func(ctx context.Context, job *insi.Job, stop func()) error,
+	options ...insi.QueueOption) (*insi.Client, string) {
+	var logged strings.Builder
+	db := connect(t, insi.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	must(db.Queue("q").Push(ctx, nil))
 	wantErr(t, db.Queue("q", options...).Work(ctx, 1, func(ctx context.Context, job *insi.Job) error {
 		defer stop()
-		return handle(ctx, job)
+		return handle(ctx, job, func() { stop(); <-job.Stopping() })
 	}))
-	return db
+	return db, logged.String()
 }
 
 func popNew(t *testing.T) (*insi.Client, *insi.Job) {
@@ -139,21 +149,143 @@ func TestStepThatIgnoresTheRefusalOfAnInnerOneIsNotRecorded(t *testing.T) {
 
 func TestStopLetsAStepFinishItsInnerOnes(t *testing.T) {
 	t.Parallel()
-	db := connect(t)
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	must(db.Queue("q").Push(ctx, nil))
-	wantErr(t, db.Queue("q").Work(ctx, 1, func(ctx context.Context, job *insi.Job) error {
+	db, _ := runUntilStop(t, func(ctx context.Context, job *insi.Job, stop func()) error {
 		insi.Step(ctx, job, "outer", func(tx *insi.Tx) (any, error) {
 			stop()
-			<-job.Stopping()
 			insi.Step(ctx, job, "inner", countStep)
 			return countStep(tx)
 		})
 		_, err := insi.Step(ctx, job, "next", countStep)
 		return err
-	}))
+	})
 	wantSteps(t, db, 2)
+}
+
+// stopBeside stops the worker while work runs in a step, and then begins another step. As an errgroup
+// does, it cancels work at that step's error, and waits for work before it returns the error.
+func stopBeside(ctx context.Context, job *insi.Job, stop func(), work func(*insi.Tx) (any, error)) error {
+	group, cancel := context.WithCancel(ctx)
+	began, ended := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(ended)
+		insi.Step(group, job, "running", func(tx *insi.Tx) (any, error) {
+			close(began)
+			return work(tx)
+		})
+	}()
+	<-began
+	stop()
+	_, err := insi.Step(group, job, "refused", countStep)
+	cancel()
+	<-ended
+	return err
+}
+
+func TestStopDoesNotMakeAGroupCancelItsRunningSteps(t *testing.T) {
+	t.Parallel()
+	db, logged := runUntilStop(t, func(ctx context.Context, job *insi.Job, stop func()) error {
+		return stopBeside(ctx, job, stop, func(tx *insi.Tx) (any, error) {
+			select { // like a slow request
+			case <-time.After(500 * time.Millisecond):
+				return countStep(tx)
+			case <-tx.Context().Done():
+				return "cancelled", nil
+			}
+		})
+	})
+	want(t, logged+failure(t, db), "")
+	wantSteps(t, db, 1)
+}
+
+func TestHandlerCannotFailAJobThatAStopHasSuspended(t *testing.T) {
+	t.Parallel()
+	db, logged := runUntilStop(t, func(ctx context.Context, job *insi.Job, stop func()) error {
+		stop()
+		_, err := insi.Step(ctx, job, "ship", countStep)
+		return job.Fail(ctx, fmt.Errorf("an unknown error: %v", err))
+	}, insi.WithDead("dead"))
+	want(t, logged+failure(t, db), "")
+}
+
+func TestGoroutineOfARunningStepCanFailAJobThatAStopHasSuspended(t *testing.T) {
+	t.Parallel()
+	db, _ := runUntilStop(t, func(ctx context.Context, job *insi.Job, stop func()) error {
+		return stopBeside(ctx, job, stop, func(*insi.Tx) (_ any, err error) {
+			for number := 0; err == nil; number++ { // inner steps run until the job is suspended
+				_, err = insi.Step(ctx, job, fmt.Sprint("check ", number), countStep)
+			}
+			failed := make(chan error)
+			go func() { failed <- errors.Join(job.Fail(ctx, err), job.Fail(ctx, errors.New("fraud"))) }()
+			return nil, <-failed
+		})
+	}, insi.WithDead("dead"))
+	for letter, err := range db.Queue("dead").Items(t.Context(), insi.ItemsOptions{}) {
+		want(t, must(letter, err).Error, "fraud")
+		return
+	}
+	t.Fatal("the job is not a dead letter")
+}
+
+func TestLoopThatRetriesRefusedStepsEndsWithItsContext(t *testing.T) {
+	t.Parallel()
+	for text, try := range map[string]func(context.Context, *insi.Job, func()) error{
+		"used twice": func(ctx context.Context, job *insi.Job, _ func()) error { // a loop around the handler
+			return cmp.Or(failStep(ctx, job, "charge", 0, nil), failStep(ctx, job, "ship", 0, errDown))
+		},
+		"down": func(ctx context.Context, job *insi.Job, _ func()) error {
+			return failStep(ctx, job, "ship", 2, errDown)
+		},
+		"": func(ctx context.Context, job *insi.Job, stop func()) error {
+			stop()
+			return failStep(ctx, job, "ship", 0, nil)
+		},
+	} {
+		db, logged := runUntilStop(t, func(ctx context.Context, job *insi.Job, stop func()) error {
+			for range 10 {
+				if try(ctx, job, stop); ctx.Err() != nil {
+					return ctx.Err()
+				}
+			}
+			t.Errorf("%q: the loop would hold its worker for ever", text)
+			return nil
+		})
+		wantText(t, failure(t, db), text)
+		wantText(t, logged, text)
+		want(t, strings.Count(logged, "\n"), min(len(text), 1))
+	}
+}
+
+func TestStepThatReturnsItsJobLogsNoFailedAttempt(t *testing.T) {
+	t.Parallel()
+	for _, leave := range []func(context.Context, *insi.Job) error{
+		func(ctx context.Context, job *insi.Job) error { return job.Postpone(ctx, time.Hour) },
+		func(ctx context.Context, job *insi.Job) error { return job.Fail(ctx, errors.New("fraud")) },
+	} {
+		_, logged := runUntilStop(t, func(ctx context.Context, job *insi.Job, _ func()) error {
+			_, err := insi.Step(ctx, job, "screen", func(*insi.Tx) (any, error) { return nil, leave(context.Background(), job) })
+			return err
+		}, insi.WithDead("dead"))
+		want(t, logged, "")
+	}
+}
+
+func TestSleepOrWaitThatHasGotATimestampWarns(t *testing.T) {
+	t.Parallel()
+	for d, warnings := range map[time.Duration]int{
+		time.Duration(time.Now().Unix()) * time.Second: 1, 5 * 365 * 24 * time.Hour: 0, math.MaxInt64: 0,
+	} {
+		for _, pause := range []func(context.Context, *insi.Job, func()) error{
+			func(ctx context.Context, job *insi.Job, _ func()) error { return job.Sleep(ctx, "trial", d) },
+			func(ctx context.Context, job *insi.Job, _ func()) error {
+				_, err := job.Wait(ctx, "paid", d, nil)
+				return err
+			},
+		} {
+			db, logged := runUntilStop(t, pause)
+			want(t, strings.Count(logged, "timestamp"), warnings)
+			want(t, must(db.Queue("q").Length(t.Context())).Delayed, 1)
+		}
+	}
 }
 
 type panicsInJSON struct{}
