@@ -7,7 +7,7 @@ site_name: INSI
 docs_dir: ../../docs
 site_dir: ../../build/site
 use_directory_urls: false # so any server of files will do
-hooks: [pages.py, runbook.py]
+hooks: [pages.py, forward.py]
 
 strict: true
 validation:

@@ -90,6 +90,12 @@ def test_the_link_of_an_alert_opens_its_section(browser: Browser, url: str) -> N
     page.wait("document.querySelector(':target')?.id === 'no-leader'", "it shows the section")
 
 
+def test_the_link_of_a_moved_section_opens_its_new_place(browser: Browser, url: str) -> None:
+    page = browser.open(f"{url}guide/clients.html#connection-urls")
+    page.wait("location.pathname === '/reference/clients.html'", "the reference opens")
+    page.wait("document.querySelector(':target')?.id === 'connection-urls'", "it shows the section")
+
+
 @pytest.mark.parametrize(
     "name", ["guide/jobs", "operations/runbook", "operations/runbook/outages", "api/http/queues"]
 )
