@@ -8,6 +8,7 @@ docs_dir: ../../docs
 site_dir: ../../build/site
 use_directory_urls: false # so any server of files will do
 hooks: [pages.py, forward.py]
+extra_css: [site.css]
 
 strict: true
 validation:

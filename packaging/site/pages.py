@@ -16,6 +16,7 @@ from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
 
 ROOT = Path(__file__).resolve().parents[2]
+STYLE = Path(__file__).with_name("site.css")
 SOURCES = (".md", ".py", ".js", ".ts", ".go")  # what the page of a folder lists
 FENCE = r"^ *```.*?^ *```"
 LINK = r"(?<=\]\()(?![a-z]+:)([^)\s#]+)"  # the path of a relative link
@@ -145,6 +146,7 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
         weight = next(weight for prefix, weight in WEIGHTS.items() if name.startswith(prefix))
         content = f"---\nsearch: {{boost: {weight}}}\n---\n{text}"
         files.append(File.generated(config, name, content=content))
+    files.append(File.generated(config, "site.css", abs_src_path=str(STYLE)))
 
     libraries = [
         {"Python": "repository/clients/python/README.md"},

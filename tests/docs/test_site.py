@@ -96,6 +96,28 @@ def test_the_link_of_a_moved_section_opens_its_new_place(browser: Browser, url: 
     page.wait("document.querySelector(':target')?.id === 'connection-urls'", "it shows the section")
 
 
+def test_each_example_of_the_guide_shows_whole_in_each_language(browser: Browser, url: str) -> None:
+    # A hidden tab has no width, so each tab is chosen in turn.
+    widths = """[...document.querySelectorAll('.md-content pre > code')].map(code => {
+        const tab = code.closest('.tabbed-block');
+        if (tab) {
+            const number = [...tab.parentNode.children].indexOf(tab);
+            tab.closest('.tabbed-set').querySelectorAll(':scope > input')[number].checked = true;
+        }
+        return [code.textContent.split('\\n')[0], code.scrollWidth, code.clientWidth];
+    })"""
+    screen = {"width": 1400, "height": 900, "deviceScaleFactor": 1, "mobile": False}
+    examples = []
+    for path in sorted(SITE.glob("guide/*.html")):
+        page = browser.open(f"{url}guide/{path.name}")
+        page.call("Emulation.setDeviceMetricsOverride", screen)
+        page.wait("innerWidth === 1400", "the window has its size")
+        examples += [(path.stem, *example) for example in page.run(widths)]
+        browser.close_tabs()
+    clipped = [(name, line) for name, line, needs, has in examples if not 0 < needs <= has]
+    assert examples and clipped == []
+
+
 @pytest.mark.parametrize(
     "name", ["guide/jobs", "operations/runbook", "operations/runbook/outages", "api/http/queues"]
 )
