@@ -47,7 +47,8 @@ class Server:
     def start(self):
         self.ports = Ports()
         self.port = self.ports.take()
-        self.folder = tempfile.mkdtemp(prefix=f"insi-bench-{self.name}-")
+        scratch = os.environ.get("INSI_TEST_TMP")
+        self.folder = tempfile.mkdtemp(prefix=f"insi-bench-{self.name}-", dir=scratch)
         self.process = launch([self.is_there(), *self.make_command(self.port)], self.folder)
         until(self.listens, f"{self.name} listens", 20, 0.05)
         return self
