@@ -40,9 +40,11 @@ async function repeat(call, count, tasks) {
   await Promise.all(Array.from({ length: tasks }, task));
 }
 
-async function work(count, concurrency) {
+async function work(count, concurrency, ...waits) {
   const stop = new AbortController();
-  const handler = () => --count === 0 && stop.abort();
+  let begun = 0;
+  const finish = () => --count === 0 && stop.abort();
+  const handler = waits.length ? () => sleep(waits[begun++ % waits.length]).then(finish) : finish;
   await db.queue("bench").work(handler, { concurrency, signal: stop.signal });
 }
 
@@ -96,11 +98,12 @@ async function afterRests(call, count, restMs) {
   return { seconds: ms / 1000 };
 }
 
-async function measure(mode, count, tasks, restMs) {
-  if (mode in CALLS) await repeat(CALLS[mode], Math.max(count / 10, WARM_UP), tasks);
-  if (restMs) return afterRests(CALLS[mode], count, restMs);
+async function measure(mode, count, tasks, ...ms) {
+  const call = CALLS[mode];
+  if (call) await repeat(call, Math.max(count / 10, WARM_UP), tasks);
+  if (call && ms[0]) return afterRests(call, count, ms[0]);
   const [begun, used] = [performance.now(), process.cpuUsage()];
-  await (mode in CALLS ? repeat(CALLS[mode], count, tasks) : { work, blob }[mode](count, tasks));
+  await (call ? repeat(call, count, tasks) : { work, blob }[mode](count, tasks, ...ms));
   const { user, system } = process.cpuUsage(used);
   return { seconds: (performance.now() - begun) / 1000, cpu: (user + system) / count };
 }

@@ -41,15 +41,20 @@ async def repeat(call, count, tasks):
     await asyncio.gather(*(loop() for _ in range(tasks)))
 
 
-async def work(count, tasks):
-    numbers, enough = itertools.count(1), asyncio.Event()
+async def work(count: int, tasks: int, *waits_ms: int) -> dict[str, float]:
+    numbers, enough, waits = itertools.count(1), asyncio.Event(), itertools.cycle(waits_ms)
 
     async def handle(job):
+        if waits_ms:
+            await asyncio.sleep(next(waits) / 1000)
         if next(numbers) == count:
             enough.set()
 
+    began, used = time.perf_counter(), time.process_time()
     async with db.queue("bench").worker(handle, concurrency=tasks):
         await enough.wait()
+    cpu = 1e6 * (time.process_time() - used) / count
+    return {"seconds": time.perf_counter() - began, "cpu": cpu}
 
 
 async def holds(count: int, tasks: int, ordered: int) -> None:
@@ -90,11 +95,11 @@ async def soak(seconds, tasks):
 
 async def main(mode, *numbers):
     async with db, aiohttp.ClientSession() as http:
-        if mode == "soak":
-            return await soak(*numbers)
-        if mode in ("work", "holds", "blob"):
+        if mode in ("soak", "work"):
+            return await {"soak": soak, "work": work}[mode](*numbers)
+        if mode in ("holds", "blob"):
             began = time.perf_counter()
-            await {"work": work, "holds": holds, "blob": blob}[mode](*numbers)
+            await {"holds": holds, "blob": blob}[mode](*numbers)
         else:
             count, tasks = numbers
             calls = {"get": lambda: db.get("bench"), "set": lambda: db.set("bench", VALUE)}

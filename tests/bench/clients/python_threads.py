@@ -51,15 +51,20 @@ def after_rest(call, rest_ms):
     return time.perf_counter() - began
 
 
-def work(count, threads):
-    numbers, enough = itertools.count(1), threading.Event()
+def work(count: int, threads: int, *waits_ms: int) -> dict[str, float]:
+    numbers, enough, waits = itertools.count(1), threading.Event(), itertools.cycle(waits_ms)
 
     def handle(job):
+        if waits_ms:
+            time.sleep(next(waits) / 1000)
         if next(numbers) == count:
             enough.set()
 
+    began, used = time.perf_counter(), time.process_time()
     with db.queue("bench").worker(handle, concurrency=threads):
         enough.wait()
+    cpu = 1e6 * (time.process_time() - used) / count
+    return {"seconds": time.perf_counter() - began, "cpu": cpu}
 
 
 def holds(count: int, threads: int, ordered: int) -> None:
@@ -96,11 +101,11 @@ def soak(seconds, threads):
 
 
 def main(mode, *numbers):
-    if mode == "soak":
-        return soak(*numbers)
-    if mode in ("work", "holds", "blob"):
+    if mode in ("soak", "work"):
+        return {"soak": soak, "work": work}[mode](*numbers)
+    if mode in ("holds", "blob"):
         began = time.perf_counter()
-        {"work": work, "holds": holds, "blob": blob}[mode](*numbers)
+        {"holds": holds, "blob": blob}[mode](*numbers)
     else:
         count, threads, *rest = numbers
         calls = {"get": lambda: db.get("bench"), "set": lambda: db.set("bench", VALUE)}

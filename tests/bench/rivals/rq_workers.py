@@ -1,4 +1,4 @@
-"""`work COUNT N` for RQ: fills a queue in the Redis at REDIS_PORT, and measures N workers.
+"""RQ on the Redis at REDIS_PORT. `fill COUNT` fills a queue, and `work COUNT N` measures N workers.
 
 A worker of RQ runs one job at a time, so each is a process. They are of its fastest kind, which
 does not fork for each job, and keep no results."""
@@ -17,17 +17,21 @@ def open_queue():
     return Queue("bench", connection=Redis("127.0.0.1", int(os.environ["REDIS_PORT"])))
 
 
-def work():
+def consume():
     queue = open_queue()
     SimpleWorker([queue], connection=queue.connection).work(burst=True, logging_level="WARNING")
 
 
-def main():
-    count, concurrency = map(int, sys.argv[2:])
-    queue = open_queue()
-    queue.enqueue_many([Queue.prepare_data(len, ["x" * 64], result_ttl=0) for _ in range(count)])
+def fill(count: int) -> None:
+    jobs = [Queue.prepare_data(len, ["x" * 64], result_ttl=0) for _ in range(count)]
+    open_queue().enqueue_many(jobs)
 
-    workers = [multiprocessing.get_context("fork").Process(target=work) for _ in range(concurrency)]
+
+def work(count: int, processes: int) -> None:
+    queue = open_queue()
+    assert queue.count == count
+    fork = multiprocessing.get_context("fork")
+    workers = [fork.Process(target=consume) for _ in range(processes)]
     begun = time.monotonic()
     for worker in workers:
         worker.start()
@@ -43,4 +47,4 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    {"fill": fill, "work": work}[sys.argv[1]](*map(int, sys.argv[2:]))

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"insi.internal/insi"
@@ -23,7 +24,8 @@ import (
 
 func main() {
 	if len(os.Args) < 3 {
-		log.Fatal("usage: bench get|set|bare-get|bare-set|work COUNT N, bench holds COUNT N ORDERED, " +
+		log.Fatal("usage: bench get|set|bare-get|bare-set COUNT N, bench work COUNT N [MS...], " +
+			"bench holds COUNT N ORDERED, " +
 			"bench soak SECONDS N, bench crowd COUNT N, bench deadlines SECONDS N MS, or bench blob BYTES")
 	}
 	count, parallel := must(strconv.ParseInt(os.Args[2], 10, 64)), 1
@@ -48,7 +50,15 @@ func main() {
 		began = time.Now()
 		repeat(count, parallel, calls[mode])
 	case mode == "work":
-		work(ctx, db, count, parallel)
+		var waits []time.Duration
+		for _, ms := range os.Args[min(4, len(os.Args)):] {
+			waits = append(waits, must(time.ParseDuration(ms+"ms")))
+		}
+		used := cpuTime()
+		work(ctx, db, count, parallel, waits)
+		cpu := float64((cpuTime() - used).Microseconds()) / float64(count)
+		fmt.Printf("{\"seconds\":%f,\"cpu\":%f}\n", time.Since(began).Seconds(), cpu)
+		return
 	case mode == "holds" && len(os.Args) > 4:
 		job, holds := must(db.Queue("held").Pop(ctx, 0)), holdsUnordered
 		if os.Args[4] == "1" {
@@ -119,11 +129,22 @@ func newBare(parallel int) func(path string, body any) {
 	}
 }
 
-func work(ctx context.Context, db *insi.Client, count int64, parallel int) {
+func cpuTime() time.Duration {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		log.Fatal(err)
+	}
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
+func work(ctx context.Context, db *insi.Client, count int64, parallel int, waits []time.Duration) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	var done atomic.Int64
+	var begun, done atomic.Int64
 	err := db.Queue("bench").Work(ctx, parallel, func(context.Context, *insi.Job) error {
+		if len(waits) > 0 {
+			time.Sleep(waits[int(begun.Add(1)-1)%len(waits)])
+		}
 		if done.Add(1) == count {
 			stop()
 		}
