@@ -19,6 +19,7 @@ def threads(db: insi.Client, other: insi.aio.Client) -> None:
         assert_type(lock.lost.wait(1), bool)
         assert_type(db.tx().holds(lock).push(db.queue("q"), "v").commit(), insi.Commit)
         db.set("k", "v", index=1, lock=lock)
+    assert_type(db.queue("q").signal_by_key("order 9", "paid", unique="event 1"), None)
     db.cache.set("k", "v", index=1)  # type: ignore[call-arg]
     db.set("k", 1)  # type: ignore[arg-type]
     db.cache.set("k", "v", timeout=1)  # type: ignore[call-arg]
@@ -28,6 +29,8 @@ def threads(db: insi.Client, other: insi.aio.Client) -> None:
 def steps(job: insi.Job) -> None:
     assert_type(job.step("a", lambda tx: [1]), list[int])
     assert_type(job.step("b", lambda tx: tx.set("k", "v")), None)
+    assert_type(job.step("c", lambda tx: 1, tries=3), int)
+    job.step("d", print, 3)  # type: ignore[call-overload]
     job.wait("go")  # type: ignore[call-arg]
 
 
@@ -36,6 +39,7 @@ async def awaited_steps(job: insi.aio.Job) -> None:
         return "receipt"
 
     assert_type(await job.step("a", charge), str)
+    assert_type(await job.step("b", charge, tries=3), str)
     assert_type(await job.step("c", lambda tx: 1), int)
     assert_type(await job.step("d", lambda tx: tx.set("k", "v")), None)
     job.sleep("nap", 1)  # type: ignore[unused-coroutine]
