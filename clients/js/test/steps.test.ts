@@ -1,10 +1,10 @@
 // What only this language has of steps. Vitest fails a run in which a rejection is not handled.
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout } from "node:timers/promises";
 
-import { InsiError, Suspended, type Handler, type Job, type Tx } from "insi";
-import { expect, expectTypeOf, test, vi } from "vitest";
+import { InsiError, StepFailed, Suspended, type Job, type Tx } from "insi";
+import { expect, expectTypeOf, onTestFinished, test, vi } from "vitest";
 
-import { client } from "./helpers.js";
+import { client, latch } from "./helpers.js";
 
 let queues = 0;
 
@@ -20,13 +20,13 @@ async function pushed() {
   return { db, queue, id, stepsOf };
 }
 
-/** Runs a worker for one run of a new job. */
-async function workOnce(handler: Handler) {
+/** Runs a worker for one run of a new job. The handler may stop that worker earlier. */
+async function workOnce(handler: (job: Job, stop: () => void) => unknown) {
   const { db, queue, id, stepsOf } = await pushed();
   const [stop, errors] = [new AbortController(), [] as string[]];
   const once = async (job: Job) => {
     try {
-      return await handler(job);
+      return await handler(job, () => stop.abort());
     } finally {
       stop.abort();
     }
@@ -36,6 +36,15 @@ async function workOnce(handler: Handler) {
   const dead = await db.queue(`${queue.name}.dead`).length();
   return { db, errors, item: await queue.item(id), steps: await stepsOf(), isDead: dead.ready > 0 };
 }
+
+/** Returns the warnings of the present test so far. */
+function captureWarnings(): () => string[] {
+  const warn = vi.spyOn(console, "warn").mockReturnValue();
+  onTestFinished(() => warn.mockRestore());
+  return () => warn.mock.calls.map((words) => words.join(" "));
+}
+
+const decline = () => Promise.reject(new Error("declined"));
 
 const NOT_AWAITED = expect.stringContaining("without awaiting") as unknown;
 
@@ -182,4 +191,100 @@ test("a signal without data has true, but one whose data is undefined is refused
   const job = (await queue.pop()) as Job;
   const first = await job.wait<boolean>("approved", 600);
   expect([first, await job.wait("approved", 600)]).toEqual([false, true]);
+});
+
+test.for([0, 1.5, NaN, Infinity, "3"])(
+  "tries: %o fails the attempt, even if caught",
+  async (tries) => {
+    const work = vi.fn();
+    const { item } = await workOnce((job) =>
+      job.step("pay", work, { tries: tries as number }).catch(() => undefined),
+    );
+    expect([item?.error, work.mock.calls]).toEqual([
+      expect.stringContaining("RangeError: tries"),
+      [],
+    ]);
+  },
+);
+
+test("an early error fails the attempt, even if it is undefined and the handler catches it", async () => {
+  const work = vi.fn().mockRejectedValue(undefined);
+  const { item, steps } = await workOnce((job) =>
+    job.step("pay", work, { tries: 2 }).catch(() => undefined),
+  );
+  expect([item?.state, steps]).toEqual(["delayed", ["#try 1 pay"]]);
+});
+
+test("StepFailed waits for a running step, also when a later run repeats it", async () => {
+  captureWarnings();
+  const { queue } = await pushed();
+  for (const run of ["first", "later"]) {
+    const job = (await queue.pop()) as Job;
+    let isBooked = false;
+    const hotel = job.step("hotel", decline, { tries: 1 });
+    const flight = job.step(`${run} flight`, async () => (isBooked = await setTimeout(50, true)));
+    await expect(Promise.all([hotel, flight])).rejects.toThrow(new StepFailed("Error: declined"));
+    expect(isBooked).toBe(true);
+    await job.step(`${run} undo`, () => 1);
+    await job.nack();
+  }
+});
+
+test("a step that awaits a failed neighbour is released by the job's timeout", async () => {
+  captureWarnings();
+  const { queue } = await pushed();
+  const [stop, [ended, end]] = [new AbortController(), latch()];
+  async function handler(job: Job): Promise<void> {
+    const price = job.step("price", decline, { tries: 1 });
+    await Promise.allSettled([price, job.step("pay", () => price)]).finally(end);
+  }
+  const onError = () => stop.abort();
+  await Promise.all([
+    queue.work(handler, { jobTimeout: 0.5, signal: stop.signal, onError }),
+    ended,
+  ]);
+});
+
+test("the handler continues after a step whose inner step has used up its tries", async () => {
+  captureWarnings();
+  const { steps } = await workOnce(async (job) => {
+    const trip = () => job.step("hotel", () => job.step("room", decline));
+    await expect(job.step("trip", trip, { tries: 1 })).rejects.toThrow(StepFailed);
+    await job.step("tour", () => job.step("guide", decline, { tries: 1 }).catch(String));
+    await job.sleep("nap", 600);
+  });
+  expect(steps).toEqual(["#failed trip", "tour", "#sleep nap"]);
+});
+
+test("steps that begin side by side record a failure once, before their work", async () => {
+  captureWarnings();
+  const { queue, stepsOf } = await pushed();
+  const job = (await queue.pop()) as Job;
+  await job.step("pay", decline, { tries: 1 }).catch(String);
+  const seen = await Promise.all([job.step("a", stepsOf), job.step("b", stepsOf)]);
+  expect(seen.map((steps) => steps?.[0])).toEqual(["#failed pay", "#failed pay"]);
+});
+
+test("a step that heeds job.stopping uses no try, and no attempt", async () => {
+  const { errors, item, steps } = await workOnce((job, stop) =>
+    job.step("pay", () => (stop(), setTimeout(60_000, 0, { signal: job.stopping })), { tries: 1 }),
+  );
+  expect([errors, item?.state, item?.attempts, steps]).toEqual([[], "ready", 0, undefined]);
+});
+
+test("a mistake in a signal by key does not pass for an ended job", async () => {
+  const { queue } = await pushed();
+  await expect(queue.signalByKey("9", "paid", undefined)).rejects.toThrow(TypeError);
+  await expect(queue.signalByKey(undefined as never, "paid")).rejects.toThrow(RangeError);
+  await expect(queue.signalByKey({ id: 9 } as never, "paid")).rejects.toThrow(TypeError);
+});
+
+test("a step that gives up after the loss of its lease has not failed for good", async () => {
+  const job = (await (await pushed()).queue.pop()) as Job;
+  const step = job.step("pay", () => {
+    job.lease.lose(new InsiError("an outage"));
+    throw new StepFailed("declined");
+  });
+  await expect(step).rejects.toThrow("step 'pay' was interrupted");
+  await expect(job.ack()).rejects.toThrow("interrupted");
 });
