@@ -6,9 +6,13 @@ a step has stalled the process, the handler runs again, but only records that st
 
 But if another worker has had the job, it must run again, because that worker may have written a
 part of its work. The numbers of attempts cannot show that: retrials, postponed jobs and steps
-repeat them. That run gets a lease that outlasts the stall, or the workers would pass the job around.
+repeat them.
+
+A handler that runs again gets a lease that outlasts the stall. Otherwise the workers would pass the
+job around, or each of its steps would cost an attempt.
 """
 
+import threading
 from dataclasses import dataclass, replace
 
 from .. import errors
@@ -18,22 +22,29 @@ from .attempt import Attempt
 from .job import Job
 from .steps import FinishedStep
 
-_KEEP_TIME = 10.0  # seconds; the pop that has got the job again has answered by then
+_WORK_TIME = 10.0  # seconds; the pop that has got the job again has answered by then
+_STALL_LEASES = 10  # several other workers may have the job before it returns
+
+
+@dataclass(frozen=True, slots=True)
+class _Work:
+    """What a run would have committed, had its lease not ended: some steps, or else its ack."""
+
+    steps: dict[str, FinishedStep]
+    calls: list[Call]
+    result: object
 
 
 @dataclass(frozen=True, slots=True)
 class KeptRun:
-    """What a run would have committed, had its lease not ended: some steps, or else its ack."""
-
     attempt_id: str
     """The id of the worker's last attempt at the job."""
-    until: float
+    work: _Work | None
+    """None once it is too old to commit, or another worker has had the job."""
+    work_until: float
     needed_lease: float
-    steps: dict[str, FinishedStep]
-    calls: list[Call]
-    result: object
-    is_overtaken: bool = False
-    """Another worker has had the job since, so nothing of this run may commit."""
+    """A lease that outlasts the stall. It is 0 if the run has lost its job without a stall."""
+    until: float
 
 
 def _preceding(attempt_id: str) -> str:
@@ -43,38 +54,58 @@ def _preceding(attempt_id: str) -> str:
 
 
 class KeptRuns:
-    """The kept runs of one worker. Any of its threads or tasks may use them."""
+    """The kept runs of one worker. Any of its threads or tasks may use them.
+
+    Work can be large, so it is kept briefly. A stall is a few numbers, and has occupied a runner
+    for a whole lease. So a worker remembers about ten stalls for each runner, whatever the lease.
+    """
 
     def __init__(self) -> None:
         self._runs: dict[str | None, KeptRun] = {}  # by the id of the job
+        self._lock = threading.Lock()
 
     def keep(self, attempt: Attempt, steps: dict[str, FinishedStep]) -> None:
-        for job_id, run in self._runs.copy().items():
-            if run.until < now():
-                self._runs.pop(job_id, None)
-        until, lease, calls = now() + _KEEP_TIME, attempt.lease.needed_ttl, attempt.calls.copy()
-        run = KeptRun(attempt.id, until, lease, steps.copy(), calls, attempt.result)
-        self._runs[attempt.job_id] = run
-
-    def take(self, attempt: Attempt) -> KeptRun | None:
-        if not (run := self._runs.pop(attempt.job_id, None)) or now() >= run.until:
-            return None
-        return run if run.attempt_id == _preceding(attempt.id) else replace(run, is_overtaken=True)
+        work = _Work(steps.copy(), attempt.calls.copy(), attempt.result)
+        self._store(attempt, work, attempt.lease.needed_ttl)
 
     def pass_on(self, run: KeptRun, attempt: Attempt) -> None:
         """The attempt ends before it has begun, and the worker's next pop may get the job."""
-        self._runs[attempt.job_id] = replace(run, attempt_id=attempt.id, until=now() + _KEEP_TIME)
+        self._store(attempt, run.work, run.needed_lease)
+
+    def _store(self, attempt: Attempt, work: _Work | None, needed_lease: float) -> None:
+        time, stall_time = now(), _STALL_LEASES * attempt.lease.ttl if needed_lease else 0
+        until = time + max(_WORK_TIME, stall_time)
+        with self._lock:
+            for job_id, run in list(self._runs.items()):
+                if time >= run.until:
+                    del self._runs[job_id]
+                elif run.work and time >= run.work_until:
+                    self._runs[job_id] = replace(run, work=None)
+            new = KeptRun(attempt.id, work, time + _WORK_TIME, needed_lease, until)
+            self._runs[attempt.job_id] = new
+
+    def take(self, job: Job) -> KeptRun | None:
+        if job.id not in self._runs:
+            return None
+        with self._lock:
+            run = self._runs.pop(job.id, None)
+        if not run or now() >= run.until:
+            return None
+        # If the attempts have started again, somebody has moved or retried the job so that it runs.
+        is_next = job.attempt > 1 and run.attempt_id == _preceding(job._attempt.id)
+        return run if is_next and now() < run.work_until else replace(run, work=None)
 
     async def resume(self, run: KeptRun, job: Job) -> bool:
         """Returns whether the handler must run."""
-        if run.is_overtaken:
-            await self._lengthen_lease(run, job)
-            return not job._attempt.is_settled
-        if run.steps:
-            job._use_steps().inherit(run.steps)
-            return True
-        job._attempt.adopt(run.calls, run.result)
-        return False
+        if run.work and not run.work.steps:
+            job._attempt.adopt(run.work.calls, run.work.result)
+            return False
+        await self._lengthen_lease(run, job)
+        if job._attempt.is_settled:
+            return False
+        if run.work:
+            job._use_steps().inherit(run.work.steps)
+        return True
 
     async def _lengthen_lease(self, run: KeptRun, job: Job) -> None:
         """Gives the job back if another handler has stalled the process meanwhile."""
