@@ -52,14 +52,15 @@ export const wholeError = (error) => html("pre", { class: "error" }, error);
  * A command's stderr ends with its message. A library's error begins with it, and ends with the
  * indented frames of a stack. Go indents only every second line, and may be cut off in between.
  * @param {Context} context @param {Job} job
+ * @param {string} [subject] what has failed, if it is not the job
  */
-export function errorCell(context, { job, error }) {
+export function errorCell(context, { job, error }, subject = job) {
   if (!error) return format.NONE;
   const lines = error.trim().split(/\r?\n/);
   const last = lines[lines.length - 1];
   const endsWithStack = /^[ \t]/.test(last) || /^\t.*\.go:\d+$/.test(lines[lines.length - 2] ?? "");
   const message = endsWithStack ? lines[0] : last;
-  const open = () => show(context, `Error of ${job}`, [wholeError(error)]);
+  const open = () => show(context, `Error of ${subject}`, [wholeError(error)]);
   const made = button(format.visible(format.clip(message, ERROR_CHARACTERS)), open, "key error");
   made.title = error;
   return made;

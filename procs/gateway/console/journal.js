@@ -1,11 +1,11 @@
-// journal.js - the finished steps and the signals of a job, and how to send it a signal.
+// journal.js - the steps, their failures and the signals of a job, and how to send it a signal.
 
 import { contentOf, viewer } from "./content.js";
 import { ask, show } from "./dialog.js";
 import { badge, button, code, hint, html, muted, paragraph, table, update } from "./dom.js";
 import { field, input, VERBATIM } from "./fields.js";
 import * as format from "./format.js";
-import { jobsTable } from "./job_cells.js";
+import { errorCell, jobsTable } from "./job_cells.js";
 import { jsonFault } from "./json.js";
 import { PAGE_ROWS } from "./list.js";
 
@@ -20,22 +20,35 @@ import { PAGE_ROWS } from "./list.js";
 /**
  * The libraries store their sleeps, waits and timeouts as steps. A wait and its timeout have a
  * `number`, which counts the waits for that signal. A sleep and a wait have an `end`.
- * @typedef {{kind: "step" | "signal" | "sleep" | "wait" | "timeout", name: string, value: string,
- *   unique?: string, number?: number, end?: Date}} Entry
+ * The `value` of a failure is a step's error. A failure with a `number` was only that try.
+ * @typedef {{kind: "step" | "failure" | "signal" | "sleep" | "wait" | "timeout", name: string,
+ *   value: string, unique?: string, number?: number, end?: Date}} Entry
  */
 
 const SKIP = "#skip";
 const VALUE_CHARACTERS = 120;
 const LAST_END_MS = Date.UTC(9999, 0);
 
-/** @type {Record<Entry["kind"], "good" | "info" | "warn">} */
-const BADGES = { step: "good", signal: "info", sleep: "info", wait: "info", timeout: "warn" };
+/** @type {Record<Entry["kind"], "good" | "info" | "warn" | "bad">} */
+const BADGES = {
+  step: "good", failure: "bad", signal: "info", sleep: "info", wait: "info", timeout: "warn",
+};
+
+/**
+ * The libraries store an error as a JSON string.
+ * @param {string} value @returns {string}
+ */
+const errorOf = (value) => (/^\s*"/.test(value) && !jsonFault(value) ? JSON.parse(value) : value);
 
 /** @param {Stored} stored @returns {Entry} */
 function parse({ step = "", signal, unique, value }) {
   if (signal !== undefined) return { kind: "signal", name: signal, unique, value };
-  const [, kind, digits, name] = /^#(wait|timeout) (\d+) (.*)$/s.exec(step) ?? [];
+  if (step.startsWith("#failed ")) {
+    return { kind: "failure", name: step.slice(8), value: errorOf(value) };
+  }
+  const [, kind, digits, name] = /^#(wait|timeout|try) (\d+) (.*)$/s.exec(step) ?? [];
   const number = Number(digits);
+  if (kind === "try") return { kind: "failure", name, number, value: errorOf(value) };
   if (kind === "timeout") return { kind, name, number, value };
   if (/^\d+$/.test(value)) {
     const end = new Date(Math.min(Number(value), LAST_END_MS));
@@ -67,10 +80,17 @@ function openPause(entries) {
 /** @param {Date} end */
 const until = (end) => ["until ", html("time", {}, format.second(end))];
 
+/** @param {Entry} entry */
+function badgeOf({ kind, number }) {
+  const failure = number === undefined ? "failed for good" : `try ${number} failed`;
+  return badge(kind === "failure" ? failure : kind, BADGES[kind]);
+}
+
 /** @param {Context} context @param {Entry} entry */
 function valueCell(context, { kind, name, value, end }) {
   if (end) return html("span", {}, ...until(end));
   if (kind === "timeout") return format.NONE;
+  if (kind === "failure") return errorCell(context, { error: value }, "a step");
   if (value.length <= VALUE_CHARACTERS) return code(value);
   const open = () => show(context, kind === "step" ? "Result of a step" : "Data of a signal", [
     paragraph(code(name)), viewer("Value", `${kind}.json`, contentOf({ value }), context.signal),
@@ -173,7 +193,7 @@ export class Journal {
     /** @type {import("./dom.js").Column<Entry>[]} */
     const columns = [
       ["Name", ({ name }) => code(name), "label"],
-      ["Entry", ({ kind }) => badge(kind, BADGES[kind])],
+      ["Entry", badgeOf],
       ["Value", (entry) => valueCell(this.#context, entry), "wide"],
     ];
     if (rows.some(({ unique }) => unique)) {

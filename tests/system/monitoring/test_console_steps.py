@@ -23,19 +23,25 @@ def orders(console, api, token):
 def test_only_a_jobs_page_loads_its_journal_and_shows_it_as_text(console, api, orders):
     result = {"receipt": MARKUP * 10}
     steps = step(MARKUP, MARKUP[:20]), step("charge", result), step(f"#wait 1 {MARKUP}\u202e", END)
-    job = begin(api, "orders", "order 7", *steps)
+    errors = {f"#try 2 {MARKUP}": f'"{MARKUP}"', "#failed a": "é" * 900, "#failed b": None}
+    job = begin(api, "orders", "order 7", *steps, *map(step, errors, errors.values()))
     console.use_screen(PHONE, "dark")
     console.visit("queues", key="orders", state="delayed")
-    assert console.wait_row(Job=job)["Journal"].endswith(" B")
+    assert console.wait_row(Job=job)["Journal"].endswith(" KiB")
     assert console.run(JOURNALS_LOADED) == 0
 
     console.click(job)
-    console.wait_column("Entry", ["step", "step", "wait"])
+    console.wait_column("Entry", ["step", "step", "wait", "try 2 failed", *["failed for good"] * 2])
+    assert console.texts("#view .badge.bad") == console.column("Entry")[3:]
     shown = f"{MARKUP}\\u202e"
     assert console.texts("#view .hint") == [f"This job waits for the signal {shown} {UNTIL}."]
-    assert console.column("Name") == [MARKUP, "charge", shown]
-    first, long, end = console.column("Value")
+    assert console.column("Name") == [MARKUP, "charge", shown, MARKUP, "a", "b"]
+    first, long, end, error, long_error, no_text = console.column("Value")
     assert (first, end) == (steps[0]["value"], UNTIL) and long.endswith("…")
+    assert (error, no_text) == (f'"{MARKUP}"', "null") and long_error.endswith("é…")
+    console.click(long_error)
+    assert console.texts("dialog pre") == ["é" * 900]
+    console.click("Close")
     console.click(long)
     console.click("Show as stored")
     assert console.texts("dialog pre") == [steps[1]["value"]]
