@@ -484,6 +484,9 @@ static int jobs_change(struct jobs_change change, const struct arguments *argume
     else if (error == 0 && change.done < named)
         print_error("Warning", "queue '%s' does not have %" PRIu64 " of the jobs", change.key,
                     named - change.done);
+    if (error == 0 && change.done > 0 && jobs_stay(&change))
+        jobs_warn_of_pauses(change.client, change.key, arguments->list + first_job,
+                            (unsigned)named);
     /* Also after a refusal: the ordinary jobs of a queue have no origin. */
     if (change.is_retry && change.done == 0 && (error == 0 || error == E_NOT_FOUND))
         jobs_point_to_dead_letters(&change);

@@ -20,4 +20,9 @@ void jobs_print_members(json_t *item, const char *const *members);
 /* Prints the entries of a journal as a table, and changes them for that (queue_steps.c). */
 void jobs_print_journal(json_t *journal);
 
+/* Warns of each of the first jobs whose journal has a sleep or wait that has not ended. It reports
+ * no errors, because the token may lack the right to read (queue_steps.c). */
+void jobs_warn_of_pauses(struct client *client, const char *key, const char *const *jobs,
+                         unsigned count);
+
 #endif

@@ -251,6 +251,8 @@ static int client_take_answer(struct client *client, const struct call *call,
     if (!(is_text ? json_is_string(json) : json_is_object(json)) ||
         (!good && !client_text_of(json, "error_type")[0])) {
         error = client_report_foreign(call, target, answer);
+    } else if (call->may_miss && answer->status == 404 && !failover_lacks_path(answer)) {
+        error = E_NOT_FOUND;
     } else {
         if (client->options->json && !is_text && !(good && call->keep_quiet))
             print_json_line(stdout, buf_slice(&answer->body));

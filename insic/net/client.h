@@ -95,6 +95,7 @@ struct call {
     bool raw;          /* print the member without a newline */
     bool is_text;      /* the response is text: a JSON string in *out, never printed */
     bool keep_quiet;   /* do not print the response with -o json, unless it is a refusal */
+    bool may_miss;     /* return E_NOT_FOUND for a missing item or queue, but print nothing of it */
 };
 
 /* Returns 0 with the response in *out; the caller decrefs it. Otherwise it has reported the error:

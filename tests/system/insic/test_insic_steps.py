@@ -1,11 +1,12 @@
 """insic with steps and signals. test_insic_copy.py and test_undo.py bring journals back."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
 from fake_route import DONE, await_drained
-from fake_server import FakeServer, answer
+from fake_server import FakeServer, answer, refusal
 from harness.client import expect
 from harness.wait import until
 from harness.waiting_jobs import begin, item, pause, record, send, signal, step
@@ -35,7 +36,7 @@ def test_a_signal_wakes_its_job_and_keeps_the_digits_of_its_data(jobs, insic, ap
 
 
 def test_a_wrong_signal_is_not_sent_and_its_error_names_the_cause(jobs, api):
-    job = begin(api, "q", "order")
+    job = begin(api, "q", "order", order_key="7")
     ended = begin(api, "q", "ended")
     expect(api.queue_remove("q", [ended]), 200)
     for words, status, cause in [
@@ -47,10 +48,75 @@ def test_a_wrong_signal_is_not_sent_and_its_error_names_the_cause(jobs, api):
         ([job, "approved", "--unique", ""], 1, "'unique'"),
         (["7", "approved"], 1, "'job'"),
         ([ended, "approved", "--exit-codes"], 3, "NOT_FOUND"),
+        (["approved"], 2, "takes 3 to 4 arguments"),
+        (["approved", "--order-key", ""], 2, "--order-key must not be empty"),
+        ([job, "approved", "true", "--order-key", "7"], 2, "takes 2 to 3 arguments"),
+        (["approved", "null", "--order-key", "7"], 1, "'value'"),
+        (["approved", "--order-key", "8", "--exit-codes"], 3, "with the order key '8'"),
     ]:
         run = jobs("signal", "q", *words)
         assert (run.status, run.text) == (status, "") and cause in run.error, run
     assert "journal" not in item(api, "q", job)
+
+
+def test_an_order_key_names_its_holder_or_else_the_queues_dead_letter(jobs, api):
+    def push(key, order_key, is_dead=False):
+        expect(api.queue_new(key, max_attempts=1, dead="dead"), 200)
+        job = expect(api.push(key, "order", order_key=order_key), 200).json["job"]
+        if is_dead:
+            expect(api.nack(key, api.pop(key, lease=600).json["id"]), 200)
+        return ("dead" if is_dead else key), job
+
+    def send_by(order_key, *flags):
+        return jobs("signal", "q", "paid", "9", "--order-key", order_key, "--exit-codes", *flags)
+
+    expect(api.queue_new("q", max_attempts=1, dead="dead"), 200)
+    expect(api.post("/queue/delete", {"key": "dead"}), 200)
+    assert "has no job or dead letter" in send_by("7").error
+    others = [push("other", "7", True), push("other", "foreign", True), push("q", "8", True)]
+    found = [push("q", "7", True), push("q", "8")]
+    others.append(push("q", "8"))
+    assert send_by("7", "--unique", "event").text == "OK\n"
+    assert "index" in json.loads(send_by("8", "--unique", "event", "-o", "json").out)
+    assert "index" in json.loads(send_by("7", "--unique", "event", "-o", "json").out)
+    assert send_by("foreign").status == 3
+    for place in found:
+        assert item(api, *place)["journal"] == [signal("paid", 9, unique="event")]
+    assert not any("journal" in item(api, *place) for place in others)
+    assert "QUEUE_NOT_FOUND" in jobs("signal", "none", "paid", "--order-key", "7").error
+
+
+@pytest.mark.parametrize(("misses", "status", "errors"), [(2, 0, 0), (3, 1, 1)])
+def test_a_signal_looks_for_its_order_key_three_times(insic, misses, status, errors):
+    def respond(asked):
+        if asked.method == "GET":
+            found = answer(data=[{"job": f"j{len(server.asked) // 2}"}])
+            return replace(found, headers={"Preference-Applied": "handling=strict"})
+        return refusal(404, "NOT_FOUND") if len(server.asked) <= 2 * misses else answer(index=7)
+
+    with FakeServer(respond=respond, level=12) as server:
+        run = insic.at(server, "queue", "signal", "q", "paid", "--order-key", "7")
+        assert [asked.json["job"] for asked in server.asked[1::2]] == ["j0", "j1", "j2"]
+    assert (run.status, len(run.error.splitlines())) == (status, errors), run
+
+
+def test_now_warns_of_a_job_that_returns_to_its_sleep_or_wait(jobs, api):
+    nap, first = step("#sleep a b", 4_102_444_800_000), pause("#wait 1 go")
+    second, timeout = pause("#wait 2 go"), step("#timeout 1 go")
+    cases = [
+        ([nap, signal("go")], "'#sleep a b' until 2100-01-01T00:00:00.000Z; to end"),
+        ([signal("#skip"), first, signal("stop"), step("added by a deploy")], "'#wait 1 go'"),
+        ([first, timeout, second], "'#wait 2 go'"),
+        ([first, timeout, second, signal("go")], None),
+        ([nap, signal("#skip")], None),
+        ([step("#sleep a", 1000), step("#try 1 b", "down")], None),
+    ]
+    ids = [expect(api.push("q", "x", delay=600, journal=one), 200).json["job"] for one, _ in cases]
+    run = jobs("now", "q", *ids)
+    assert (run.status, run.text) == (0, "OK (6 jobs made ready)\n")
+    warned = [f"job {job} returns to {to}" for job, (_, to) in zip(ids, cases, strict=True) if to]
+    for line, warning in zip(run.error.splitlines(), warned, strict=True):
+        assert warning in line and "'#skip'" in line
 
 
 def test_a_list_has_the_size_of_a_journal_and_one_job_its_entries(jobs, api):
@@ -62,17 +128,21 @@ def test_a_list_has_the_size_of_a_journal_and_one_job_its_entries(jobs, api):
         step("#sleep cool off", 1_800_000_000_000),
         step("#wait 1 a\nstep  forged", "no time"),
         signal("packed", {"number": 7}, unique="event"),
+        step("#try 1 ship", "down"),
+        step("#failed ship", "down"),
     ]
     job = expect(api.push("q", "order", delay=900, journal=journal), 200).json["job"]
     listed = jobs("items", "q", "--state", "delayed")
     assert [row["JOURNAL"] for row in table(listed)] == ["-", "2.2KiB"]
     assert "rrr" not in jobs("items", "q", "--state", "delayed", "-o", "json").text
     assert jobs("items", "q", job).text.partition("value:    order\n\n")[2].splitlines() == [
-        "ENTRY   NAME                    UNIQUE  VALUE",
-        f'step    charge                  -       "{"r" * 2000}"',
-        "step    #sleep cool off         -       until 2027-01-15T08:00:00.000Z",
-        'step    #wait 1 a?step  forged  -       "no time"',
-        'signal  packed                  event   {"number": 7}',
+        "ENTRY    NAME                    UNIQUE  VALUE",
+        f'step     charge                  -       "{"r" * 2000}"',
+        "step     #sleep cool off         -       until 2027-01-15T08:00:00.000Z",
+        'step     #wait 1 a?step  forged  -       "no time"',
+        'signal   packed                  event   {"number": 7}',
+        'failure  #try 1 ship             -       "down"',
+        'failure  #failed ship            -       "down"',
     ]
     assert json.loads(jobs("items", "q", job, "-o", "json").out)["data"][0]["journal"] == journal
     assert jobs("items", "q", job, "--raw").text == "order"
