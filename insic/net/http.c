@@ -729,6 +729,8 @@ static void http_set_answer(struct insic_http *http, const struct http_request *
     if (follow) {
         HTTP_SET(http, CURLOPT_WRITEFUNCTION, follow_on_body);
         HTTP_SET(http, CURLOPT_WRITEDATA, follow);
+        /* If a proxy compresses despite this header, libcurl unpacks the body, or fails. */
+        HTTP_SET(http, CURLOPT_ACCEPT_ENCODING, "identity");
         http_set_keepalive(http);
         return;
     }

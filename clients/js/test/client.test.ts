@@ -4,6 +4,7 @@ import type { ServerResponse } from "node:http";
 import { createRequire } from "node:module";
 import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
+import { gzipSync } from "node:zlib";
 
 import { Closed, Conflict, connect, LeaseLost, LockLost, OutcomeUnknown } from "insi";
 import type { Change, Client, Handler, Job, Value } from "insi";
@@ -723,5 +724,43 @@ describe("blobs", () => {
       onReceived();
     }
     expect(text).toBe("abcdef");
+  });
+
+  test("with fetch, a compressed download has the right size and content, or fails", async () => {
+    const packed = gzipSync("abcdef");
+    const endpoints = await serve(({ url = "", headers }, response) => {
+      const head = { etag: 'W/"7"', "content-encoding": /unknown/.exec(url)?.[0] ?? "gzip" };
+      if (url.includes("prefix=")) {
+        const key = /prefix=(\w+)/.exec(url)?.[1];
+        response.end(JSON.stringify({ data: [{ key, bytes: 6, index: key === "old" ? 8 : 7 }] }));
+      } else if (headers.range === "bytes=3-") {
+        expect(headers["if-match"]).toBe('"7"');
+        response.writeHead(206, head).end(gzipSync("def"));
+      } else if (headers.range) {
+        const range = { "content-range": `bytes 0-11/${packed.length}` };
+        response.writeHead(206, { ...head, ...range }).end(packed.subarray(0, 12));
+      } else if (url.endsWith("cut")) {
+        response.writeHead(200, head).write(gzipSync("abc"));
+        void received.then(() => response.destroy());
+      } else {
+        response.writeHead(200, { ...head, "content-length": packed.length }).end(packed);
+      }
+    });
+    const [received, onReceived] = latch();
+    const { blobs } = client({ endpoints, fetch });
+    async function read(key: string, length?: number) {
+      const blob = await blobs.get(key, { length });
+      let text = "";
+      for await (const piece of blob?.body ?? []) {
+        text += Buffer.from(piece).toString();
+        onReceived();
+      }
+      return [blob?.size, text];
+    }
+    expect(await read("cut")).toEqual([6, "abcdef"]);
+    expect(await read("whole")).toEqual([6, "abcdef"]);
+    expect(await read("old")).toEqual([NaN, "abcdef"]);
+    await expect(read("unknown")).rejects.toThrow("compressed");
+    await expect(read("part", 12)).rejects.toThrow("compressed");
   });
 });

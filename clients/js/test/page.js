@@ -65,6 +65,13 @@ export async function shop(options) {
   return seen.join("");
 }
 
+export async function compressed(options) {
+  const { blobs } = connect(options);
+  await blobs.put("compressed", "hello");
+  const blob = await blobs.get("compressed");
+  return [blob.size, await new Response(blob.body).text()];
+}
+
 /** Plays a browser that loses the response to a write, and sends that again by itself. */
 export async function resent({ endpoints, token }) {
   const db = connect({ endpoints, token, timeout: 60 });

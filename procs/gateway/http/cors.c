@@ -124,9 +124,10 @@ void cors_describe(h2o_req_t *http, struct slice origin, const char *methods)
     http_vary(http, "Origin");
     if (methods == NULL) {
         cors_add(http, "access-control-expose-headers",
-                 slice_text("accept-ranges, allow, content-disposition, content-range, etag, "
-                            "idempotency-replayed, insi-evict, insi-index, insi-level, insi-ttl, "
-                            "ping-interval, preference-applied, retry-after"));
+                 slice_text("accept-ranges, allow, content-disposition, content-encoding, "
+                            "content-range, etag, idempotency-replayed, insi-evict, insi-index, "
+                            "insi-level, insi-ttl, ping-interval, preference-applied, "
+                            "retry-after"));
         return;
     }
     struct slice headers = http_header(http, "access-control-request-headers");

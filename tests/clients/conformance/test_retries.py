@@ -1,5 +1,7 @@
 """Which node a library asks, what it repeats, and what it reports when it gives up."""
 
+import dataclasses
+import gzip
 import random
 import re
 import threading
@@ -197,6 +199,40 @@ def test_a_download_that_is_cut_does_not_pass_for_whole(db, proxy, api, tmp_path
         assert rule.used
     else:
         assert copy.read_bytes() == content
+
+
+@pytest.mark.also_insic
+def test_a_download_that_a_proxy_compresses_is_right_or_fails(db, proxy, api, tmp_path):
+    content, copy = random.randbytes(600_000).hex().encode(), tmp_path / "copy"
+    expect(api.blob("PUT", "large", content), 200)
+    expect(api.blob("PUT", "small", content[:1000]), 200)
+
+    def download(expected, status, coding="gzip", **arguments):
+        def compress(request, answer):
+            if "/blobs/" not in request.path or answer.status != status:
+                return answer
+            headers = answer.headers | {"content-encoding": coding}
+            return dataclasses.replace(answer, body=gzip.compress(answer.body, 1), headers=headers)
+
+        proxy.change_answer = compress
+        try:
+            size = db("blobs.get", file=str(copy), **arguments)["size"]
+        except Failed as error:
+            assert db.driver.name == INSIC or "compressed" in error.message
+            return None
+        assert copy.read_bytes() == expected
+        return size
+
+    assert download(content, 200, key="large") in (None, len(content))
+    assert download(content[:1000], 200, "unknown", key="small") is None
+    size = download(content[:1000], 200, key="small")
+    assert size == (None if db.driver.name in ("go", "js") else 1000)
+    if db.driver.name != INSIC:  # which neither resumes nor asks for ranges
+        assert download(content[9:], 206, key="large", offset=9) is None
+        proxy.on(lambda request: "/blobs/" in request.path, cut_answer)
+        assert download(content, 206, key="large") is None
+    asked = proxy.seen(lambda request: "/blobs/" in request.path)
+    assert {request.headers["accept-encoding"] for request in asked} == {"identity"}
 
 
 @pytest.mark.also_insic

@@ -296,7 +296,7 @@ def test_pages_of_other_origins(make_cluster):
         headers = expect(client.blob(method, "k", origin=origin), 200).headers
         assert headers["access-control-allow-origin"] == origin
         assert "content-range, etag" in headers["access-control-expose-headers"]
-        assert "content-disposition" in headers["access-control-expose-headers"]
+        assert "content-disposition, content-encoding" in headers["access-control-expose-headers"]
         assert headers.get_all("vary") == ["Authorization, Origin"]
     assert client.blob("GET", "k").headers["vary"] == "Authorization, Origin"  # as for an <img>
 
