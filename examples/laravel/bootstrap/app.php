@@ -15,6 +15,9 @@ spl_autoload_register(function (string $class): void {
 });
 
 $app = new Foundation\Application(dirname(__DIR__));
+if (method_exists($app, 'dontMergeFrameworkConfiguration')) {
+    $app->dontMergeFrameworkConfiguration(); // Laravel 13 cannot find these defaults on Debian
+}
 $app->singleton(Contracts\Console\Kernel::class, Foundation\Console\Kernel::class);
 $app->singleton(Contracts\Http\Kernel::class, Foundation\Http\Kernel::class);
 $app->singleton(Contracts\Debug\ExceptionHandler::class, Foundation\Exceptions\Handler::class);

@@ -114,6 +114,21 @@ $programs = [
         $size();
         Artisan::call('up');
     },
+    'inspection' => function () use ($push, $worker): void {
+        $push('a', ['throw'], tries: 2, backoff: 600);
+        $worker('--once');
+        $push('b');
+        Queue::pushOn('high', new Traced('c'));
+        Queue::pop('high');
+        foreach (['Pending', 'Delayed', 'Reserved'] as $state) {
+            foreach ([Queue::{"{$state}Jobs"}(), Queue::{"all{$state}Jobs"}()] as $jobs) {
+                $found = $jobs->map(fn ($job) => "$job->queue:$job->attempts");
+                Traced::note($found->join(',') ?: '-');
+            }
+            Traced::note(Queue::{"total{$state}Size"}() . '/' . Queue::totalSize());
+        }
+        exit;
+    },
     'drawn' => function (): void {
         foreach (json_decode(file_get_contents('drawn.json'), true) as [$queue, $chain]) {
             $jobs = array_map(fn (array $arguments) => new Traced(...$arguments), $chain);

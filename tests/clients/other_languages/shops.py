@@ -149,6 +149,10 @@ class Laravel(Shop):
         self.sql("""CREATE TABLE job_batches (id, name, total_jobs INT, pending_jobs INT,
             failed_jobs INT, failed_job_ids, options, cancelled_at, created_at, finished_at)""")
 
+    def has_class(self, name: str) -> bool:
+        """Later versions of Laravel have more classes below Illuminate\\Queue."""
+        return self.evaluate(f"echo class_exists('Illuminate\\Queue\\{name}');") == "1"
+
     def sql(self, statement: str) -> list[tuple]:
         with closing(sqlite3.connect(self.folder / "shop.sqlite", 30)) as database, database:
             database.text_factory = lambda text: text.decode(errors="replace")

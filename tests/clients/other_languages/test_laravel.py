@@ -48,6 +48,8 @@ def short_lease(shop):
     ],
 )
 def test_a_job_fails_once_after_its_tries(database, short_lease, shop, arguments, runs, error):
+    if "timeout" in arguments and shop.has_class("TimeoutExceededException"):
+        error = "TimeoutExceededException"
     shop.evaluate(f"dispatch(new Scripted({arguments}));")
     shop.start(f"while true; do {shop.work_command()}; done")
     ((row,),) = until(lambda: shop.sql("SELECT exception FROM failed_jobs"), "it fails", 90, 0.05)
@@ -88,6 +90,26 @@ def test_a_job_that_deletes_itself_writes_all(shop):
     shop.evaluate("Scripted::dispatch(['delete']);")
     shop.work_until_idle()
     assert shop.words("acked") == shop.words("late") == ["delete"]
+
+
+def test_a_job_that_is_deleted_after_an_exception_keeps_its_earlier_writes(shop):
+    """ThrottlesExceptions::deleteWhen does this."""
+    (shop.folder / "app/Forgiving.php").write_text("""<?php namespace App; class Forgiving {
+        function handle($job, $next) {
+            try { $next($job); } catch (\\Exception) { $job->delete(); }
+        }
+    }""")
+    shop.evaluate("Scripted::dispatch(['throw'])->through([new App\\Forgiving()]);")
+    shop.work_until_idle()
+    assert [shop.words(key) for key in ("acked", "late", "failed")] == [["throw"], [], []]
+
+
+def test_a_job_has_at_most_4_mib_in_any_alphabet(shop):
+    printed = shop.evaluate("""foreach ([-1000, 0] as $more) {
+        try { Queue::pushRaw(str_repeat('é', (2 << 20) + $more) . '.'); echo 'pushed '; }
+        catch (App\\Insi\\InsiException $error) { echo $error->type; }
+    }""")
+    assert printed == "pushed VALUE_TOO_LARGE"
 
 
 @pytest.mark.parametrize("step", ["wait", "wait-delete"])
@@ -205,6 +227,24 @@ def test_a_queue_is_counted_and_cleared(shop):
         echo Queue::pendingSize(), Queue::delayedSize(), Queue::reservedSize();
         echo Queue::clear('default'), Queue::size();""")
     assert printed == "021030"
+
+
+def test_all_queues_are_counted_without_dead_letters(shop):
+    expect(shop.api.queue_new("shop:old.dead"), 200)
+    expect(shop.api.queue_new("shop:old", max_attempts=1, dead="shop:old.dead"), 200)
+    for queue in ("old.dead", "old", "old"):
+        expect(shop.api.push(f"shop:{queue}", "not for Laravel"), 200)
+    expect(shop.api.pop("shop:old", lease=600), 200)
+    printed = shop.evaluate("""Queue::bulk(array_fill(0, 101, new BillOrder('a')));
+        Queue::later(600, new BillOrder('b'));
+        Queue::later(600, new BillOrder('c'));
+        foreach (['', 'Pending', 'Delayed', 'Reserved'] as $state) {
+            echo Queue::{"total{$state}Size"}(), ' ';
+        }
+        echo Queue::allReservedJobs()->count(), ' ', Queue::pendingJobs('none')->count();""")
+    assert printed == "105 102 2 1 0 0"
+    if shop.has_class(r"Jobs\InspectedJob"):
+        assert shop.evaluate("echo Queue::allPendingJobs()->count();") == "101"
 
 
 def test_a_full_queue_refuses_a_visitor(shop):

@@ -73,8 +73,19 @@ def compare(shop: Laravel) -> Compare:
 
 
 @pytest.mark.parametrize("program", TRACES)
-def test_a_program(compare: Compare, program: str) -> None:
-    assert compare(program) == {"redis": TRACES[program], "insi": TRACES[program]}
+def test_a_program(shop: Laravel, compare: Compare, program: str) -> None:
+    trace = TRACES[program]
+    if "timeout" in program and shop.has_class("TimeoutExceededException"):
+        trace = trace.replace("MaxAttempts", "Timeout")
+    assert compare(program) == {"redis": trace, "insi": trace}
+
+
+def test_jobs_are_listed(shop: Laravel, compare: Compare) -> None:
+    if not shop.has_class(r"Jobs\InspectedJob"):
+        pytest.skip("only Laravel 13 lists jobs")
+    shop.edit("config/queue.php", "'retry_after' => 1,\n", "'retry_after' => 600,\n")
+    trace = "a1 default:0 default:0 1/3 default:1 default:1 1/3 - high:1 1/3"
+    assert compare("inspection") == {"redis": trace, "insi": trace}
 
 
 def draw_job(name: str) -> dict[str, object]:

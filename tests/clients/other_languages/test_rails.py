@@ -149,9 +149,10 @@ def test_jobs_share_no_state_and_free_their_connections(shop):
         shop,
         """class Current < ActiveSupport::CurrentAttributes; attribute :who; end
         def perform
+          connection = User.connection # the other job waits for it
           note "#{Current.who}#{User.count}"
           Current.who = "leaked"
-          User.connection.raw_connection.execute("INSERT INTO users DEFAULT VALUES")
+          connection.raw_connection.execute("INSERT INTO users DEFAULT VALUES")
         end""",
     )
     shop.evaluate("20.times { OwnJob.perform_later }")
@@ -161,12 +162,13 @@ def test_jobs_share_no_state_and_free_their_connections(shop):
 
 
 def test_a_job_that_overtakes_its_sql_commit_is_retried(shop):
+    """It calls the adapter, because perform_later of Rails 7.2 would wait for the commit."""
     add_users(shop)
     add_job(shop, "def perform(user) = note(user.id)")
     shop.serve()
     shop.work()
     shop.evaluate("""User.transaction do
-          OwnJob.perform_later(User.create!)
+          OwnJob.queue_adapter.enqueue(OwnJob.new(User.create!))
           sleep 0.1 while Insi.call("/queue/length?key=shop:default")["failed"].zero?
         end""")
     shop.wait_drained()
