@@ -7,7 +7,8 @@
 #   deps.sh mirrors              prints the Debian mirrors that this machine is set up with
 #   deps.sh unpack FOLDER ARCH PACKAGE...
 #                                fetches Debian packages and their dependencies, and unpacks them
-#                                into a new folder. It needs no root, and installs nothing
+#                                into a new folder. It needs no root, and installs nothing.
+#                                DEBIAN_SUITE names another release than this machine's
 #   deps.sh libraries PROGRAM... prints the shared libraries that the programs load, and the loader
 #   deps.sh owners               prints the Debian packages of the libraries that stdin names
 set -eu
@@ -128,6 +129,11 @@ unpack_packages() {
 APT { Architecture "$architecture"; Architectures "$architecture"; };
 Dir { Cache "$state"; State "$state"; State::status "$state/status"; };
 END
+    if [ -n "${DEBIAN_SUITE:-}" ]; then
+        mirror=$(print_mirrors | head -n 1) keys=/usr/share/keyrings/debian-archive-keyring.gpg
+        echo "deb [signed-by=$keys] ${mirror:?apt has no mirror} $DEBIAN_SUITE main" >"$state/list"
+        echo "Dir::Etc { SourceList \"$state/list\"; SourceParts \"-\"; };" >>"$state/apt.conf"
+    fi
     apt_get -c "$state/apt.conf" update
     apt_get -c "$state/apt.conf" install -y --download-only --no-install-recommends "$@"
     for package in "$state"/archives/*.deb; do
