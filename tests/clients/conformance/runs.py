@@ -8,8 +8,8 @@ from harness.wait import Timeout, until
 from .driver import PATIENCE
 
 
-def step(name):
-    return {"op": "step", "name": name}
+def step(name, tries=None):
+    return {"op": "step", "name": name} | ({"tries": tries} if tries else {})
 
 
 def sleep(name, duration=600):
@@ -20,8 +20,16 @@ def wait(name, timeout=600):
     return {"op": "wait", "name": name, "timeout": timeout}
 
 
+def branch(*actions):
+    return {"op": "branch", "do": actions}
+
+
 def is_suspension(ask):
     return bool(ask.error) and ask.error["type"].lower().endswith("suspended")
+
+
+def is_step_failure(ask):
+    return bool(ask.error) and ask.error["type"] in ("StepFailed", "STEP_FAILED")
 
 
 class Run:
@@ -61,25 +69,50 @@ class Run:
     def error(self):
         """The message of the error with which the actions fail."""
         ask = self.outcome()
-        assert ask.error and not is_suspension(ask), ask.error or ask.results
+        assert ask.error, ask.results
+        assert not (is_suspension(ask) or is_step_failure(ask)), ask.error
         return ask.error["message"]
 
-    def begin(self, *names):
+    def failure(self):
+        """The same for StepFailed."""
+        ask = self.outcome()
+        assert is_step_failure(ask), ask.error or ask.results
+        return ask.error["message"]
+
+    def is_waiting(self, db):
+        """Whether no outcome has come, although the driver has had the time for a write."""
+        db("set", key="meanwhile", value="1")
+        return self.arrivals.empty()
+
+    def begin(self, *names, tries=None):
         """Starts these steps side by side. Returns the asks of their functions, in that order."""
-        self.start(*map(step, names))
+        self.start(*(step(name, tries) for name in names))
+        return self.functions(*names)
+
+    def functions(self, *names):
         asks = {(ask := self.next()).step: ask for _ in names}
         assert asks.keys() == set(names), f"{names} must run: {self.ask.error or self.ask.results}"
         return [asks[name] for name in names]
 
-    def step(self, name, **answer):
+    def step(self, name, tries=None, **answer):
         """The library must call the step's function, and then return. Gives the step's result."""
-        self.begin(name)[0].answer(**answer)
+        self.begin(name, tries=tries)[0].answer(**answer)
         return self.results()[0]
 
-    def fail_step(self, name, **answer):
+    def fail_step(self, name, tries=None, **answer):
         """The same for a step that fails, by default in its function. Gives the error."""
-        self.begin(name)[0].answer(**answer or {"fail": "a hiccup"})
+        self.begin(name, tries=tries)[0].answer(**answer or {"fail": "a hiccup"})
         return self.error()
+
+    def fail_for_good(self, name, tries=1, **answer):
+        """The same for a step that ends in StepFailed."""
+        self.begin(name, tries=tries)[0].answer(**answer or {"fail": "hopeless"})
+        return self.failure()
+
+    def has_failed(self, action):
+        """The action must end in StepFailed without any step's function. Gives the error."""
+        self.start(action)
+        return self.failure()
 
     def passes(self, action, **members):
         """The action must return without any step's function. Gives its result."""

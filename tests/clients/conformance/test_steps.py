@@ -27,7 +27,7 @@ from .test_job_features import queue_of
 from .test_jobs import EFFECT
 
 DAY = 86400
-RECEIPT = {"text": 'é\n"<\u2028😀', "numbers": [1, -2.5, 2**53 - 1], "none": None, "yes": True}
+RECEIPT = {"text": 'é\n"<\u2028😀', "numbers": [1, -2.5, 2**53 - 1], "none": None, "#failed": True}
 
 
 def begin(db, max_attempts=1, **settings):
@@ -248,6 +248,17 @@ def test_a_signal_that_cannot_arrive_is_an_error(db, api):
     assert reading.counter(api, "effects") == 0
 
 
+def test_a_handler_s_signal_to_an_ended_job_refuses_its_ack(db, api):
+    """A later attempt may find that job's successor, so the worker must not drop the signal."""
+    jobs, ended = begin(db)
+    jobs("queue.remove", ids=[ended])
+    job = jobs("queue.push", value="x")
+    late = {"op": "signal", "queue": jobs, "id": ended, "name": "go", "data": 1}
+    Player(jobs).next().end(calls=[*EFFECT, late])
+    wait_dead(api, job)
+    assert reading.counter(api, "effects") == 0
+
+
 # ---- attempts
 
 
@@ -353,6 +364,17 @@ def test_a_handler_may_catch_the_error_of_a_step_and_return(db, api):
     assert reading.counter(api, "effects") == 1
 
 
+def test_a_handler_that_collects_errors_and_refusals_may_postpone_its_job(db):
+    player = Player(begin(db)[0])
+    run = player.next()
+    for _ in range(2):
+        run.fail_step("first mail")
+    for _ in range(2):
+        run.refuses(step("second mail"))
+    run.end(postpone=0)
+    assert player.next().attempt == 1
+
+
 def after_failure(action):
     def continue_anyway(run):
         run.fail_step("card")
@@ -381,6 +403,7 @@ MISTAKES = {
     "an empty name": (lambda run: run.refuses(step("")), "name"),
     "a long name": (lambda run: run.refuses(sleep("é" * 201)), "name"),
     "a reserved name": (lambda run: run.refuses(step("#sleep a")), "name"),
+    "a negative number of tries": (lambda run: run.refuses(step("a", -1)).lower(), "tries"),
     "a reserved signal": (lambda run: run.refuses(wait("#skip")), "name"),
 }
 
@@ -393,7 +416,7 @@ def test_a_refusal_fails_the_attempt_even_if_it_is_caught(db, api):
         assert cause in make(run), mistake
         run.refuses(step("later"))
         run.end(calls=EFFECT)
-        assert cause in wait_dead(api, job)["error"], mistake
+        assert cause in wait_dead(api, job)["error"].lower(), mistake
     assert reading.counter(api, "effects") == 0
 
 

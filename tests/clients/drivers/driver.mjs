@@ -3,7 +3,7 @@ import { createReadStream, createWriteStream, readFileSync } from "node:fs";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 
-import { BadRequest, Conflict, connect, NotFound, Unavailable } from "insi";
+import { BadRequest, Conflict, connect, NotFound, StepFailed, Unavailable } from "insi";
 
 const objects = new Map(); // by the id of the request that returned them
 const stoppers = new Map(); // by the id of a call that lasts
@@ -92,24 +92,33 @@ function pose(id, question, number = ++questions) {
 }
 
 async function playStep(id, run, job, step, tx) {
-  const answer = await pose(id, { run, step, attempt: job.attempt });
+  let answer = await pose(id, { run, step, attempt: job.attempt });
+  while (answer.do) answer = await act(id, run, job, answer);
   if (answer.block)
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, answer.block * 1e3);
   addCalls(job.tx, answer.job_calls ?? []);
   addCalls(tx, answer.calls ?? []);
-  if (answer.fail !== undefined) throw new Error(answer.fail);
+  await obey(job, answer);
   return answer.unstorable ? 1n : answer.result;
 }
 
 /** Performs the actions of an answer, and resolves to the answer about their outcome. */
-async function act(id, run, job, { calls = [], do: actions }) {
+async function act(id, run, job, { calls = [], do: actions, settle }) {
+  const perform = (action) => ACTIONS[action.op](action);
   const ACTIONS = {
-    step: (a) => job.step(a.name, (tx) => playStep(id, run, job, a.name, tx)),
+    step: (a) => job.step(a.name, (tx) => playStep(id, run, job, a.name, tx), { tries: a.tries }),
     sleep: (a) => job.sleep(a.name, a.duration),
     wait: (a) => job.wait(a.name, a.timeout),
+    async branch(a) {
+      const results = [];
+      for (const action of a.do) results.push(await perform(action));
+      return results;
+    },
   };
   addCalls(job.tx, calls);
-  const outcome = await Promise.all(actions.map((action) => ACTIONS[action.op](action))).then(
+  const begun = actions.map(perform);
+  if (settle) await Promise.allSettled(begun);
+  const outcome = await Promise.all(begun).then(
     (results) => ({ results }),
     (error) => ({ error }),
   );
@@ -132,6 +141,11 @@ async function ask(id, question, job, isBlind) {
   listening.abort();
   while (answer.do) answer = await act(id, number, job, answer);
   if (job) addCalls(job.tx, answer.calls ?? []);
+  await obey(job, answer);
+  return answer.value === undefined ? undefined : valueIn(answer.value);
+}
+
+async function obey(job, answer) {
   if (answer.held) {
     const tx = objects.get(answer.client)?.tx() ?? job.tx;
     const commit = addCalls(tx.holds(job), answer.held).commit();
@@ -143,11 +157,11 @@ async function ask(id, question, job, isBlind) {
   const failed = answer.fan_in && (await job.fanIn());
   if (failed) job.tx.append(answer.fan_in, `${failed.map((part) => part.text).join()};`);
   if (answer.ack) await job.ack();
-  if (answer.fail !== undefined) throw new Error(answer.fail);
-  if (answer.crash !== undefined) crash(answer.crash);
   if (answer.postpone !== undefined) await job.postpone(answer.postpone);
   if (answer.dead !== undefined) await job.fail(answer.dead);
-  return answer.value === undefined ? undefined : valueIn(answer.value);
+  if (answer.fail !== undefined) throw new Error(answer.fail);
+  if (answer.final !== undefined) throw new StepFailed(answer.final);
+  if (answer.crash !== undefined) crash(answer.crash);
 }
 
 const TX_CALLS = {
@@ -292,6 +306,8 @@ const OPERATIONS = {
     queue.schedule(name, cron, valueIn(value), { ...options, orderKey, signal: signalOf(id) }),
   "queue.now": (queue, a) => queue.now(a.ids),
   "queue.signal": (queue, a) => queue.signal(a.id, a.name, a.data, { unique: a.unique }),
+  "queue.signal_by_key": (queue, a) =>
+    queue.signalByKey(a.order_key, a.name, a.data, { unique: a.unique }),
   async "queue.pop"(queue, a, id) {
     const job = await queue.pop({ ...a, signal: signalOf(id) });
     return keep(id, job, jobOut(job));

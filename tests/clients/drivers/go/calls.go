@@ -416,6 +416,8 @@ func (r request) queue(queue queue, op string) (any, error) {
 		return queue.Now(r.ctx, r.IDs...)
 	case "signal":
 		return nil, queue.SignalWith(r.ctx, r.ID, r.Name, r.Data, insi.SignalOptions{Unique: r.Unique})
+	case "signal_by_key":
+		return nil, queue.SignalByKey(r.ctx, r.OrderKey, r.Name, r.Data, insi.SignalOptions{Unique: r.Unique})
 	case "pop":
 		job, err := queue.Pop(r.ctx, wait)
 		if errors.Is(err, insi.ErrQueueEmpty) {
@@ -494,6 +496,11 @@ func (r request) handle(ctx context.Context, job *insi.Job) error {
 		answer, err = (&run{request: r, job: job, number: answer.Answer}).play(ctx, answer)
 	}
 	addCalls(job.Tx, answer.Calls)
+	return obey(ctx, job, answer, err)
+}
+
+// obey ends a handler or a step's function. err is the failure that the answer has asked for.
+func obey(ctx context.Context, job *insi.Job, answer message, err error) error {
 	switch {
 	case answer.Held != nil && answer.Client == 0:
 		job.Tx.HoldsJob(job)
@@ -507,7 +514,7 @@ func (r request) handle(ctx context.Context, job *insi.Job) error {
 	case answer.Ack:
 		return job.Ack(context.WithoutCancel(ctx))
 	case answer.Postpone != nil:
-		return job.Postpone(ctx, answer.Postpone.duration())
+		return cmp.Or(job.Postpone(ctx, answer.Postpone.duration()), err)
 	case answer.Dead != "":
 		return job.Fail(ctx, errors.New(answer.Dead))
 	case answer.Value != nil:

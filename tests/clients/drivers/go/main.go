@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"os"
@@ -39,11 +40,12 @@ type message struct {
 	Ignore bool
 	FanIn  string `json:"fan_in"`
 
-	Do                []arguments
-	Raise, Unstorable bool
-	Result            json.RawMessage
-	JobCalls          []arguments `json:"job_calls"`
-	Block             seconds
+	Do                                []arguments
+	Raise, Settle, Unstorable, Cancel bool
+	Final                             string
+	Result                            json.RawMessage
+	JobCalls                          []arguments `json:"job_calls"`
+	Block                             seconds
 }
 
 // arguments has those of all requests, and of the calls of a transaction.
@@ -66,12 +68,12 @@ type arguments struct {
 	Wait                                           *seconds
 	Parts                                          []value
 	Queue, Then, Job, Lock, Entry, Batch           int64
-	Limit, Concurrency                             int
+	Limit, Concurrency, Tries                      int
 	Endpoints, Rights                              []string
 	Only                                           map[string]json.RawMessage
 	Data, Body                                     json.RawMessage
 	Base64                                         []byte
-	Calls                                          []arguments
+	Calls, Do                                      []arguments
 	Amount                                         int64    `json:",string"`
 	OldValue                                       *value   `json:"old_value"`
 	RetryDelay                                     *seconds `json:"retry_delay"`
@@ -238,6 +240,9 @@ func (r request) ask(with object, lost, stopping <-chan struct{}) (message, erro
 			}
 			if m.Fail != "" {
 				return m, errors.New(m.Fail)
+			}
+			if m.Final != "" {
+				return m, fmt.Errorf("%w: %s", insi.ErrStepFailed, m.Final)
 			}
 			return m, nil
 		}

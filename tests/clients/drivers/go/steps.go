@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"sync/atomic"
@@ -23,7 +24,7 @@ func (r *run) play(ctx context.Context, answer message) (_ message, err error) {
 	r.attempt.Store(int64(r.job.Attempt))
 	for answer.Do != nil && err == nil {
 		addCalls(r.job.Tx, answer.Calls)
-		results, failure := r.performAll(ctx, answer.Do)
+		results, failure := r.performAll(ctx, answer.Do, answer.Settle)
 		if r.active.Load() == 0 {
 			r.attempt.Store(int64(r.job.Attempt))
 		}
@@ -39,8 +40,8 @@ func (r *run) play(ctx context.Context, answer message) (_ message, err error) {
 	return answer, err
 }
 
-// performAll returns at the first error, while the other actions continue.
-func (r *run) performAll(ctx context.Context, actions []arguments) ([]json.RawMessage, error) {
+// performAll returns the first error. Only with settles does that wait for the other actions.
+func (r *run) performAll(ctx context.Context, actions []arguments, settles bool) (_ []json.RawMessage, err error) {
 	results, ended := make([]json.RawMessage, len(actions)), make(chan error, len(actions))
 	r.active.Add(int32(len(actions)))
 	for at, action := range actions {
@@ -52,17 +53,31 @@ func (r *run) performAll(ctx context.Context, actions []arguments) ([]json.RawMe
 		}()
 	}
 	for range actions {
-		if err := <-ended; err != nil {
+		if err = cmp.Or(err, <-ended); err != nil && !settles {
 			return nil, err
 		}
 	}
-	return results, nil
+	return results, err
 }
 
 func (r *run) perform(ctx context.Context, action arguments) (result json.RawMessage, err error) {
 	switch action.Op {
 	case "step":
-		return insi.Step(ctx, r.job, action.Name, func(tx *insi.Tx) (json.RawMessage, error) { return r.step(tx, action.Name) })
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		work := func(tx *insi.Tx) (json.RawMessage, error) { return r.step(tx, action.Name, cancel) }
+		if action.Tries == 0 {
+			return insi.Step(ctx, r.job, action.Name, work)
+		}
+		return insi.StepWith(ctx, r.job, action.Name, insi.StepOptions{Tries: action.Tries}, work)
+	case "branch":
+		results := make([]json.RawMessage, len(action.Do))
+		for at, next := range action.Do {
+			if results[at], err = r.perform(ctx, next); err != nil {
+				return nil, err
+			}
+		}
+		return json.Marshal(results)
 	case "sleep":
 		err = r.job.Sleep(ctx, action.Name, action.Duration.duration())
 	case "wait":
@@ -73,12 +88,20 @@ func (r *run) perform(ctx context.Context, action arguments) (result json.RawMes
 	return result, err
 }
 
-func (r *run) step(tx *insi.Tx, name string) (json.RawMessage, error) {
-	answer, err := r.ask(withCurrent(tx.Context(), object{"run": r.number, "step": name, "attempt": r.job.Attempt}), nil, nil)
+func (r *run) step(tx *insi.Tx, name string, cancel func()) (json.RawMessage, error) {
+	ctx := tx.Context()
+	answer, err := r.ask(withCurrent(ctx, object{"run": r.number, "step": name, "attempt": r.job.Attempt}), nil, nil)
+	if answer.Do != nil {
+		answer, err = r.play(ctx, answer)
+	}
+	if answer.Cancel {
+		cancel()
+		return nil, ctx.Err()
+	}
 	time.Sleep(answer.Block.duration())
 	addCalls(r.job.Tx, answer.JobCalls)
 	addCalls(tx, answer.Calls)
-	if answer.Unstorable {
+	if err = obey(ctx, r.job, answer, err); answer.Unstorable {
 		return json.RawMessage("NaN"), err
 	}
 	return answer.Result, err
