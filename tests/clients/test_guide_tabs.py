@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from guide_tabs import BUILDERS, SECTIONS, name_of
+from guide_tabs import BUILDERS, SECTIONS, SOURCE, name_of
 from test_guide import counter, lengths, python
 
 from harness.batches import begin
@@ -517,6 +517,53 @@ def _(example: Example, api: Client) -> None:
     until(lambda: lengths(api, "refunds") == (0, 0, 0), "both jobs have ended", 30)
     assert [api.get(f"refund/{order}").data for order in (8, 9)] == ["declined", "paid"]
     assert example.printed() == ["90 refund 9"] and api.queue_peek("surveys").json["value"] == "9"
+
+
+@checks("Undoing steps: a saga")
+def _(example: Example, api: Client) -> None:
+    expect(api.queue_new("trips", max_attempts=2, dead="trips.dead"), 200)
+    example.start()
+    for trip, outcome in ("car", "cancelled"), ("7", "booked"):  # the trip "car" gets no car
+        expect(api.push("trips", trip), 200)
+        until(lambda: lengths(api, "trips") == (0, 0, 0), "the trip has ended", 30)
+        assert api.get(f"trip/{trip}").data == outcome
+    undone = ["book flight car", *["book car car"] * 3, "car car", "flight car"]
+    assert example.printed() == [*undone, "book flight 7", "book car 7", "book hotel 7"]
+
+
+@checks("One job for each order")
+def _(example: Example, api: Client) -> None:
+    assert (example.run(), example.run()) == ("", "started before\n")
+    page = (SOURCE / "docs/guide/workflows.md").read_text()
+    example.shell.run(*re.findall("`(insic queue signal .*?)`", page))
+    (job,) = api.all_items("refunds", journal="true")
+    decision = {"signal": "decision", "value": '"yes"'}
+    assert job["journal"] == [decision | {"unique": "form 4711"}, decision]
+
+
+@checks("Child jobs")
+def _(example: Example, api: Client) -> None:
+    expect(api.queue_new("files", lease=600, max_attempts=1, dead="files.dead"), 200)
+    fill(api, "parents", "a b c", "removed")
+    example.start()
+    until(lambda: lengths(api, "parents") == (0, 0, 2), "both parents wait", 30)
+    (_, removed) = sorted(api.all_items("parents", state="delayed"), key=lambda job: job["value"])
+    expect(api.post("/queue/remove", {"key": "parents", "jobs": [removed["job"]]}), 200)
+    for settle in api.ack, api.nack, api.nack, api.ack:
+        expect(settle("files", api.pop("files").json["id"]), 200)
+    until(lambda: not api.get_path("/queue/batch/list").data, "both batches are deleted", 30)
+    assert example.printed(1) == ["2"]
+
+
+@checks("A lock, a stream of messages, and a debounce")
+def _(example: Example, api: Client) -> None:
+    example.start()
+    until(lambda: listed(api, "index").get("blocked") == 2, "all edits wait", 30)
+    for _ in range(3):
+        assert example.printed() == []
+        (job,) = until(lambda: api.all_items("index", state="delayed"), "a job is delayed", 30)
+        example.shell.run(f"insic queue now index {job['job']}")
+    assert example.printed(1) == ["indexing after the last edit"]
 
 
 @checks("Expiring old jobs")
