@@ -34,9 +34,20 @@ deps-kubernetes:
 	    --channel conda-forge kubernetes-helm kubernetes-client kubernetes-server || \
 	    { echo "put micromamba on the PATH, or these programs:$$missing"; exit 1; }
 
+HELM := $(abspath $(BUILD))/clients/helm
+$(HELM)/bin/helm:
+	$(call conda_env,$(HELM),kubernetes-helm)
+
 ## make test-containers  the image under runc: alone, and as compose.yaml and the Helm chart run it;
-##                    and the chart in a Kubernetes API server (as root)
+##                    and the chart in a Kubernetes API server (as root). SHORT=1: only what the
+##                    chart renders
+ifdef SHORT
+test-containers: $(HELM)/bin/helm
+	$(Q)PATH=$(HELM)/bin:$$PATH $(SUITE) pytest chart -m 'not long' tests/containers/test_chart.py \
+	    $(PYTEST_ARGS)
+else
 test-containers: deps-containers deps-kubernetes $(IMAGE)
 	$(Q)PATH=$(KUBERNETES)/bin:$$PATH \
 	    INSI_IMAGE=$(abspath $(IMAGE)) $(SUITE) pytest containers $(call PARALLEL,2) \
 	    tests/containers $(PYTEST_ARGS)
+endif

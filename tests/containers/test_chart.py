@@ -1,7 +1,9 @@
 """What the chart renders, and which values it refuses."""
 
 import copy
+import os
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -67,6 +69,7 @@ def paths(values, before=()):
             yield from paths(value, (*before, name))
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize(
     "path", list(paths(yaml.safe_load(Path(CHART, "values.yaml").read_text()))), ids=".".join
 )
@@ -129,6 +132,7 @@ def test_a_rollout_does_not_count_on_min_ready_seconds():
     assert container["lifecycle"]["preStop"]["sleep"]["seconds"] >= 10
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("size", ["1GiB", "1024MB", "1G", 1 << 30])
 def test_the_memory_volume_follows_the_settings(size):
     limits = {"limits": {"memory": "2.5Gi"}}
@@ -184,3 +188,23 @@ def test_the_longest_name_of_a_release_fits():
     manifests = Manifests(release="r" * 53, **EVERYTHING)
     for kind, longest in {"StatefulSet": 52, "CronJob": 52, "Job": 63, "Service": 63}.items():
         assert all(len(one["metadata"]["name"]) <= longest for one in manifests.all(kind))
+
+
+def test_a_backup_deletes_only_the_oldest_ones_and_only_after_it_has_succeeded(tmp_path):
+    def back_up(insic: str) -> int:
+        (tmp_path / "insic").write_text(f"#!/bin/sh\n{insic}\n")
+        (tmp_path / "insic").chmod(0o755)
+        script = Path(CHART, "files/backup.sh").read_text().replace("/backups", str(folder))
+        variables = {"PATH": f"{tmp_path}:{os.defpath}"}
+        return subprocess.call(["sh", "-c", script, "sh", "a", "2", spared], env=variables)
+
+    (folder := tmp_path / "backups").mkdir()
+    spared, oldest, kept = (f"a-2020010{day}T000000Z.insi" for day in (1, 2, 3))
+    foreign = "a-b-20190101T000000Z.insi"
+    for name in spared, oldest, kept, foreign, f"{kept}.part":
+        (folder / name).touch()
+    assert back_up("exit 1") == 1
+    assert set(os.listdir(folder)) == {spared, oldest, kept, foreign}
+    assert back_up('touch "$5"') == 0
+    assert len(set(os.listdir(folder)) - {spared, kept, foreign}) == 1
+    assert all((folder / name).exists() for name in (spared, kept, foreign))

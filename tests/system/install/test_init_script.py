@@ -98,6 +98,7 @@ def test_the_statuses_say_what_happened(script):
     assert script.call("start") == NOT_CONFIGURED
 
 
+@pytest.mark.gate
 def test_a_pid_that_another_program_has_got_is_left_alone(script):
     os.makedirs(os.path.dirname(script.pid_file))
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as other:
@@ -115,11 +116,13 @@ def test_the_first_node_of_three_has_started_while_it_waits_for_the_others(scrip
     assert "still starting" not in capfd.readouterr().out
 
 
+@pytest.mark.gate
 def test_a_node_that_cannot_start_is_reported_at_once(script):
     script.write(NODE="node7")
     assert script.call("start") == 1
 
 
+@pytest.mark.gate
 def test_a_node_whose_file_has_an_error_is_left_alone(script):
     assert script.call("start") == 0
     first = script.pid()

@@ -90,6 +90,7 @@ def test_a_node_is_founded_anew_by_insi(machine):
     assert machine.run("insic --root get greeting") == "hello\n"
 
 
+@pytest.mark.gate
 def test_the_installed_alerts_link_to_the_installed_runbook(machine):
     alerts = machine.read("/usr/local/share/doc/insi/monitoring/alerts.yml")
     (runbook,) = set(re.findall(r"runbook_url: file://(.*)#", alerts))

@@ -48,10 +48,12 @@ def raise_version(package, result):
     subprocess.run(["dpkg-deb", "-Znone", "-b", unpacked, result], check=True, capture_output=True)
 
 
-@pytest.mark.long
+@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.timeout(600)
+@pytest.mark.skipif(binaries.sanitized(), reason="a confined worker cannot check for leaks")
 def test_a_package_is_installed_upgraded_removed_and_purged(machine, tmp_path):
-    make("deb", f"DEB={tmp_path}")
+    make("deb", f"DEB={tmp_path}", "DPKG_DEB_COMPRESSOR_TYPE=none")
     (package,) = tmp_path.glob("insi_*.deb")
     shutil.copy(package, f"{machine.root}/old.deb")
     raise_version(package, f"{machine.root}/new.deb")
@@ -255,6 +257,7 @@ def complete(folder, *words):
     return run.stdout.split()
 
 
+@pytest.mark.gate
 def test_the_shell_completes_what_the_help_lists(tmp_path):
     make("install", f"DESTDIR={tmp_path}", "PREFIX=")
     assert {"get", "queue", "help"} <= set(complete(tmp_path, "insic", ""))
@@ -335,6 +338,7 @@ def sources(tmp_path):
     return tmp_path
 
 
+@pytest.mark.gate
 def test_apt_orders_the_builds_as_they_were_made(sources):
     steps = [
         (":", rf"1\.0\.0~{BUILD}"),
@@ -354,12 +358,14 @@ def test_apt_orders_the_builds_as_they_were_made(sources):
         in_shell(sources, f"dpkg --compare-versions {older} lt {newer}")
 
 
+@pytest.mark.gate
 def test_only_a_new_file_that_the_build_can_use_modifies_the_release(sources):
     in_shell(sources, f"{RELEASE}; {COMMIT}")
     assert version_after(sources, "mkdir 'my files'; touch sale.py 'my files/a'") == "1.0.0"
     assert version_after(sources, "touch base/new.c").endswith(".modified")
 
 
+@pytest.mark.gate
 def test_a_merge_or_a_shallow_clone_does_not_pass_as_the_release(sources):
     in_shell(sources, f"git checkout -qb release; {RELEASE}; {COMMIT}")
     in_shell(sources, f"git checkout -q main; {COMMIT}")
@@ -368,12 +374,14 @@ def test_a_merge_or_a_shallow_clone_does_not_pass_as_the_release(sources):
     assert version_after(sources, clone).startswith("1.0.0+git")
 
 
+@pytest.mark.gate
 def test_an_archive_goes_by_its_changelog_even_inside_a_repository(sources):
     unpack = "git archive --prefix=archive/ HEAD | tar -x; cd archive"
     assert re.fullmatch(r"1\.0\.0~git20270115\.\d{6}", version_after(sources, unpack))
     assert version_after(sources, f"rm -r archive; {RELEASE}; {COMMIT}; {unpack}") == "1.0.0"
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     "fault",
     [
