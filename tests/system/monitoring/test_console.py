@@ -8,6 +8,7 @@ import re
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
 
 import pytest
 
@@ -298,6 +299,39 @@ def test_a_new_tenant_takes_limits_and_its_keys_come_in_pages(console, root):
     console.wait_column("Name", names[:50])
     console.click("Next")
     console.wait_column("Name", names[50:])
+
+
+def test_a_new_key_gets_each_field_of_its_form_and_its_secret_is_copied(console, root, shared):
+    limits = {
+        "Values, counters, locks": ("1MiB", "value_bytes", 1 << 20),
+        "Cache": ("2KiB", "cache_bytes", 2 << 10),
+        "Queues": ("3GiB", "queue_bytes", 3 << 30),
+        "Blobs": ("4000", "blob_bytes", 4000),
+        "Retained events": ("5TiB", "event_bytes", 5 << 40),
+        "Requests per second at a node": ("600", "requests_per_second", 600),
+        "Subscribers at a node": ("7", "subscribers", 7),
+    }
+    console.sign_in(root.token)
+    console.go("API keys")
+    console.click("New API key")
+    console.fill("Name", "each field")
+    console.fill("Expires in", "90m")
+    for label, (text, _, _) in limits.items():
+        console.fill(label, text)
+    for label in ("read", "write", "publish", "subscribe", "Create"):
+        console.click(label)
+    console.wait_text("Choose at least one right.", "dialog")
+    console.click("read")
+    console.confirm("Create", "Created.")
+    console.run("navigator.clipboard.writeText = async (text) => void (window.copied = text)")
+    console.click("Copy")
+    console.wait_text("Copied", "dialog")
+    with contextlib.closing(shared.client(console.run("copied"))) as client:
+        found = expect(client.get_path("/limits"), 200).json["limits"]
+    assert found == {name: amount for _, name, amount in limits.values()}
+    [key] = [row for row in root.list_keys().data if row["key_name"] == "each field"]
+    left = datetime.fromisoformat(key["expires_at"]).timestamp() - time.time()
+    assert (key["rights"], left) == (["read"], pytest.approx(5400, abs=300))
 
 
 def test_a_tenant_keeps_its_name_when_a_key_is_replaced(console, root):
@@ -619,6 +653,25 @@ def test_counters_are_exact(console, api, token):
     assert api.atomic_iterate().data == []
 
 
+def test_a_counter_is_not_created_twice_and_does_not_fall_below_zero(console, api, token):
+    expect(api.atomic_add("stock", 5), 200)
+    console.sign_in(token)
+    console.go("Counters")
+    console.click("New counter")
+    console.fill("Key", "stock")
+    console.click("Create")
+    console.wait_text("CONFLICT", "dialog")
+    console.click("Cancel")
+    console.click("Change stock")
+    console.choose("Change", "Subtract")
+    console.fill("Amount", "6")
+    console.click("Save")
+    console.wait_text("CONFLICT", "dialog")
+    console.choose("Change", "Add")
+    console.confirm("Save", "Saved.")
+    console.wait_row(Key="stock", Value="11")
+
+
 def test_a_lock_shows_who_holds_it_and_who_waits(console, api, token, shared):
     fence = api.acquire("report", ttl=600, owner=MARKUP).json["fence"]
     console.sign_in(token)
@@ -697,6 +750,27 @@ def test_blobs_are_uploaded_replaced_and_deleted(console, api, token, tmp_path):
     console.click("Delete")
     console.confirm("Delete", "Deleted.")
     console.wait_column("Key", ["new"])
+
+
+def test_a_write_that_has_not_happened_is_not_reported_as_done(console, api, token, tmp_path):
+    (file := tmp_path / "mine").write_bytes(b"mine")
+    expect(api.blob("PUT", "report", b"old"), 200)
+    console.sign_in(token)
+    console.visit("blobs", key="report")
+    console.click("Replace")
+    console.attach(file)
+    expect(api.blob("PUT", "report", b"theirs"), 200)
+    console.click("Replace")
+    console.wait_text("changed or deleted meanwhile", "dialog")
+    assert api.blob("GET", "report").body == b"theirs"
+    console.click("Cancel")
+    console.go("Values")
+    console.click("New key")
+    console.fill("Key", "k")
+    console.fill("Value", "!")
+    console.choose("Format", "Bytes in base64")
+    console.click("Create")
+    console.wait_text("must be a string of base64", "dialog")
 
 
 def test_a_download_can_be_cancelled_and_ends_with_its_view(open_console, relay, api, token):
@@ -875,6 +949,32 @@ def test_priorities_names_and_a_delay_that_is_ended(console, api, token):
     assert {"Priority": "5", "Unique name": "sum"}.items() <= console.facts().items()
 
 
+def test_a_new_job_is_indented_and_delayed_and_a_choice_is_cleared(console, api, token):
+    expect(api.queue_new("mail", lease=600), 200)
+    console.sign_in(token)
+    console.go("Queues")
+    console.click("New queue")
+    console.fill("Name", "mail")
+    console.fill("Lease", "1s")
+    console.click("Create")
+    console.wait_text("This queue already exists.", "dialog")
+    console.click("Cancel")
+    console.visit("queues", key="mail", state="delayed")
+    console.click("New job")
+    console.fill("Value", f'{{"to":[{2**64},"a,b"],"cc":{{}}}}')
+    console.click("Indent JSON")
+    console.fill("Delay", "2h")
+    console.confirm("Add", "Added.")
+    [job] = expect(api.queue_items("mail", state="delayed"), 200).data
+    assert job["value"] == json.dumps({"to": [2**64, "a,b"], "cc": {}}, indent=2)
+    assert job["due"] == pytest.approx(7200, abs=300)
+    assert api.get_path("/queue/list").data[0]["lease"] == 600
+    console.click(f"Choose {job['job']}")
+    console.wait_text("1 chosen")
+    console.click("Clear")
+    console.wait(lambda: "Clear" not in console.buttons(), "nothing is chosen")
+
+
 def test_run_now_leaves_a_job_that_has_begun_while_the_dialog_was_open(console, api, token):
     expect(api.queue_new("mail", lease=600), 200)
     job = api.push("mail", "a", delay=7000).json["job"]
@@ -1040,6 +1140,32 @@ def test_a_queue_shows_its_schedules_and_the_arguments_of_tasks(console, api, to
     night = console.wait_row(Cron="0 3 * * *", Zone="Europe/Berlin")
     assert night["Last job or start"].startswith("2023-11-14 22:13 UTC")
     assert console.wait_row(Cron="–")["Last job or start"] == "2100-01-01 00:00 UTC in the future"
+
+
+def test_each_figure_of_the_cluster_has_its_place(console, root):
+    cluster = expect(root.get_path("/admin/cluster"), 200).json
+    cluster |= {"leader": "a", "term": 12, "level": 3}
+    cluster["node"]["commit_index"] = 45678
+    member = cluster["members"][0] | {"lag": 9, "history_seconds": 7500, "version": "1.2.3"}
+    member |= {"reads_per_second": 1000, "writes_per_second": 20, "http_address": "db:8443"}
+    member |= {"read_p99_us": 250, "write_p99_us": 1500, "data_bytes": 1536, "memory_bytes": 2**30}
+    cluster["members"] = [
+        member | {"id": "a", "archive_age_seconds": 180},
+        member | {"id": "b", "archive_age_seconds": 60, "role": "learner", "write_p99_us": 9000},
+        member | {"id": "c", "state": "unreachable"},
+    ]
+    console.run(f"""window.fetch = async (url, options) => url.pathname.endsWith("/admin/cluster")
+        ? Response.json({json.dumps(cluster)}) : realFetch(url, options)""")
+    console.sign_in(root.token)
+    console.go("Cluster")
+    row = console.wait_row(Node="a", State="leader", Address="db:8443", Version="1.2.3", Lag="9")
+    assert row.items() >= {"Data": "1.5 KiB", "Memory": "1 GiB", "History": "2 h 5 min"}.items()
+    load = [row[title] for title in ("Reads/s", "Read p99", "Writes/s", "Write p99")]
+    assert load == ["1,000", "250 µs", "20", "1.5 ms"]
+    assert console.column("State") == ["leader", "learner", "unreachable"]
+    facts = {"Nodes up": "2 of 3", "Leader": "a", "Term": "12", "Commit index": "45,678"}
+    assert console.facts().items() > (facts | {"Level": "3", "Archive": "1 min behind"}).items()
+    assert console.texts(".legend .second") == ["● writes 60", "● writes 9 ms"]
 
 
 def test_the_cluster_shows_how_far_back_the_history_reaches(open_console, make_cluster):
