@@ -24,4 +24,5 @@ def node_in_memory(folder_in_memory, make_cluster):
     read entries that last for a second, and one fsync of a busy disk can take as long."""
     cluster = make_cluster(dataDir=os.path.join(folder_in_memory, "data")).start()
     endpoint = f"http://127.0.0.1:{cluster.nodes[0].http_port}"
-    return {"INSI_ENDPOINT": endpoint, "INSI_API_KEY": cluster.create_key("suite")}
+    key, root = cluster.create_key("suite"), cluster.settings.root_token()
+    return {"INSI_ENDPOINT": endpoint, "INSI_API_KEY": key, "INSI_TEST_ROOT": root}

@@ -2,6 +2,7 @@
 import { createServer } from "node:http";
 
 import { trace } from "@opentelemetry/api";
+import { InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
 import { KeyvInsi } from "insi/keyv";
 import { tracing } from "insi/otel";
@@ -45,4 +46,13 @@ test("the repetitions of a failed deletion", async () => {
   await expect(inRequest(() => new KeyvInsi({ client: db }).delete("k"))).rejects.toThrow("403");
   await vi.waitUntil(() => traced.length > 0, 60_000);
   expect(traced).not.toContain(true);
+});
+
+test("spans go to the provider that is given", async () => {
+  const exporter = new InMemorySpanExporter();
+  const spanProcessors = [new SimpleSpanProcessor(exporter)];
+  const tracerProvider = new NodeTracerProvider({ spanProcessors });
+  await client({ tracing: tracing({ tracerProvider }) }).publish("news", 1);
+  await tracerProvider.forceFlush();
+  expect(exporter.getFinishedSpans().map(({ name }) => name)).toEqual(["publish news"]);
 });

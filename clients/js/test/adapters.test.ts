@@ -22,6 +22,7 @@ declare module "express-session" {
 
 const DAY = 86_400;
 
+const data = (visits: number) => ({ visits, cookie: { originalMaxAge: null } });
 const twice = <Result>(make: () => Promise<Result>) => Promise.all([make(), make()]);
 const site = (...handlers: RequestHandler[]) => serve(express().use(...handlers));
 
@@ -62,6 +63,30 @@ describe("express-session", () => {
     expect(await store.length()).toBe(0);
   });
 
+  test("ttl applies to a cookie that does not expire, and disableTouch leaves it", async () => {
+    const options = { client: client(), prefix: "untouched/" };
+    const daysLeft = async () => ((await options.client.cache.get("untouched/id"))?.ttl ?? 0) / DAY;
+    await new SessionStore({ ...options, ttl: 3 * DAY }).set("id", data(1));
+    await new SessionStore({ ...options, disableTouch: true }).touch("id", data(1));
+    expect(await daysLeft()).toBeCloseTo(3);
+    await new SessionStore(options).touch("id", data(1));
+    expect(await daysLeft()).toBeCloseTo(1);
+  });
+
+  test.each(["set", "touch"] as const)("%s ends a session whose cookie is over", async (call) => {
+    const store = new SessionStore({ client: client(), prefix: "over/" });
+    await store.set("id", data(1));
+    const over = { cookie: { originalMaxAge: null, expires: new Date(1) } };
+    await store[call]("id", over);
+    expect(await store.client.cache.get("over/id")).toBeUndefined();
+  });
+
+  test("a session with a long id is listed by that id", async () => {
+    const [store, id] = [new SessionStore({ client: client(), prefix: "long/" }), "i".repeat(600)];
+    await store.set(id, data(1));
+    expect(await store.ids()).toEqual([id]);
+  });
+
   test("a failure is not taken for a missing session", async () => {
     const store = new SessionStore({ token: "insi_unknown" });
     const failure = await new Promise((resolve) => store.get("id", resolve));
@@ -97,7 +122,19 @@ describe("express-rate-limit", () => {
 });
 
 describe("all stores", () => {
-  const data = (visits: number) => ({ visits, cookie: { originalMaxAge: null } });
+  test("each store clears only its own prefix", async () => {
+    const options = { client: client() };
+    const stores = (name: string) => ({
+      sessions: new SessionStore({ ...options, prefix: `own/${name}/session/` }),
+      rates: new RateStore({ ...options, prefix: `own/${name}/rate/` }),
+    });
+    const [a, b] = [stores("a"), stores("b")];
+    for (const { sessions, rates } of [a, b]) {
+      await Promise.all([sessions.set("k", data(1)), rates.increment("k")]);
+    }
+    await Promise.all([a.sessions.clear(), b.rates.resetAll()]);
+    expect(await keysOf("own/")).toEqual(["a/rate/k", "b/session/k"]);
+  });
 
   test("errors keep their class, but have no status for a framework to send", async () => {
     const options = { token: "insi_unknown", onError: vi.fn() };

@@ -188,6 +188,30 @@ def test_an_expired_result_is_pending(db, make_app):
     until(lambda: app.AsyncResult("id").state == "PENDING", "the result expires")
 
 
+def test_a_result_and_a_group_can_be_forgotten(db, make_app):
+    app = make_app()
+    app.backend.mark_as_done("done", 1)
+    app.backend.mark_as_failure("failed", KeyError("k"))
+    assert isinstance(app.AsyncResult("failed").get(propagate=False), KeyError)
+    app.GroupResult("group", [app.AsyncResult("done")]).save()
+    restored = app.GroupResult.restore("group")
+    assert restored.get() == [1]
+    restored.forget()
+    restored.delete()
+    assert [entry.key for entry in db.cache.list()] == ["celery-task-meta-failed"]
+
+
+def test_a_queue_is_purged_and_deleted_as_kombu_asks(db, make_app):
+    app = make_app()
+    for countdown in None, 86400:
+        add.apply_async((1, 2), countdown=countdown)
+    with app.connection() as connection, connection.channel() as channel:
+        channel.queue_delete("celery", if_empty=True)
+        assert (channel.queue_purge("celery"), channel.queue_purge("celery")) == (2, 0)
+        channel.queue_delete("celery", if_empty=True)
+    assert not list(db.queues())
+
+
 def test_old_results_give_way_to_tasks_in_a_full_cache(make_cluster, connect, make_app):
     cluster = make_cluster(cache={"maxBytes": "4MiB"}).start()
     connect(cluster.create_key("full"), *cluster.nodes)
