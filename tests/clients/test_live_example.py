@@ -2,9 +2,11 @@
 node: in ten tabs, through a deploy."""
 
 import contextlib
+import json
 import os
 import shutil
 import subprocess
+import urllib.error
 import urllib.request
 from contextlib import closing
 from pathlib import Path
@@ -37,6 +39,31 @@ def backend(folder, **variables):
             yield process.stdout.readline().split()[1].split("/?")[0]
         finally:
             process.kill()
+
+
+def test_the_backend_keeps_organizations_and_rooms_apart(shared, api, token, tmp_path):
+    def post(path: str) -> int:
+        try:
+            with urllib.request.urlopen(origin + path, b"hello") as response:
+                return response.status
+        except urllib.error.HTTPError as refusal:
+            return refusal.code
+
+    expect(api.queue_new("rooms", topics=["room/*", "user/*", "organization/*"]), 200)
+    variables = {"INSI_ENDPOINT": f"http://127.0.0.1:{shared.http_port}", "INSI_API_KEY": token}
+    statuses = {
+        "/message?user=mallory": 401,
+        "/message?user=ada&to=eve": 403,
+        "/message?user=ada&to=%23*": 403,
+        "/join?user=ada&room=*": 400,
+        "/missing?user=ada": 404,
+        "/message?user=eve&to=%23chess": 200,
+    }
+    with backend(tmp_path / "live", **variables, PORT="0") as origin:
+        assert {path: post(path) for path in statuses} == statuses
+    (job,) = api.all_items("rooms")
+    assert json.loads(job["value"])["topic"] == "room/globex/chess"
+    expect(api.get("room-of/ada"), 404)
 
 
 def test_each_page_gets_exactly_its_own_events(make_cluster, chromium, tmp_path):

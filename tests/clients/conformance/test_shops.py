@@ -75,7 +75,6 @@ def stop(shop, number):
     shop.send_signal(number)
 
 
-@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize("shop", SHOPS)
 def test_a_shop_sells_bills_and_reports(start, api, proxy, shop):

@@ -5,8 +5,11 @@ import re
 import runpy
 import shlex
 import shutil
+import urllib.error
 import urllib.request
 from pathlib import Path
+
+import pytest
 
 from harness import binaries
 from harness.ports import Ports
@@ -48,6 +51,9 @@ def test_the_site_runs_under_gunicorn(db, start, tmp_path):
             return json.load(response)
 
     assert [visit("/")["visits"] for _ in range(3)] == [1, 2, 3]
+    for data, status in (b"below=1000000", 400), (b"below=-1", 400), (None, 405):
+        with pytest.raises(urllib.error.HTTPError, match=str(status)):
+            visit("/primes", data)
     result = visit("/primes", b"below=1000")["result"]
     until(lambda: visit(result) == {"state": "SUCCESS", "primes": 168}, "it counts", PATIENCE, 0.1)
     until(lambda: visit("/")["last_tick"], "the periodic task runs", PATIENCE, 0.1)

@@ -225,8 +225,10 @@ def test_a_queue_is_counted_and_cleared(shop):
     printed = shop.evaluate("""echo Queue::size();
         Queue::bulk([new BillOrder('a'), new BillOrder('b'), (new BillOrder('c'))->delay(600)]);
         echo Queue::pendingSize(), Queue::delayedSize(), Queue::reservedSize();
+        Queue::pop();
+        echo Queue::pendingSize(), Queue::reservedSize(), Queue::size();
         echo Queue::clear('default'), Queue::size();""")
-    assert printed == "021030"
+    assert printed == "021011330"
 
 
 def test_all_queues_are_counted_without_dead_letters(shop):
