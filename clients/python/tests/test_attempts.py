@@ -71,6 +71,23 @@ def test_only_the_ack_of_a_worker_may_share_a_request(db: insi.Client, acks_itse
     assert share.called != acks_itself
 
 
+def test_a_handler_that_returns_nothing_keeps_the_result_that_it_has_set(db: insi.Client) -> None:
+    jobs = db.queue("q", results=600)
+    job_id = jobs.push("x")
+    with jobs.worker(lambda job: job.set_result("done")):
+        assert jobs.result(job_id, wait=30) == "done"
+
+
+def test_no_step_begins_after_an_ack_in_a_transaction(db: insi.Client) -> None:
+    """The job is not yet settled, but the step could never be recorded."""
+    db.queue("q").push("x")
+    job, work = db.queue("q").pop(), mock.Mock(return_value=1)
+    db.tx().ack(job).commit()
+    with pytest.raises(insi.LeaseLost):
+        job.step("charge", lambda tx: work())
+    assert not work.called
+
+
 def stall(db: insi.Client, job: insi.Job) -> None:
     """Ends the lease of 600 s here and in the cluster, as if the handler had blocked for 1000 s."""
     attempt = job._inner._attempt

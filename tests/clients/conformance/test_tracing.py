@@ -143,7 +143,7 @@ def test_a_step_that_runs_is_a_span_below_its_attempt(db, driver):
 
 
 @pytest.mark.expiry
-def test_a_refusal_a_timeout_and_a_popped_job_end_their_spans(db, driver):
+def test_a_refusal_a_timeout_and_a_popped_job_end_their_spans(db, driver, proxy):
     jobs = queue_of(db)
     db("set", key="taken", value="1")
     calls = [
@@ -155,7 +155,10 @@ def test_a_refusal_a_timeout_and_a_popped_job_end_their_spans(db, driver):
 
     jobs("queue.push", value="v")
     jobs.open("queue.pop")("job.nack", error="not now")
-    jobs.open("queue.pop")("job.ack")
+    job = jobs.open("queue.pop")
+    proxy.on(has("/queue/ack"), reply(refusal(507, "STORAGE_FULL")))
+    job.fails("job.ack", "StorageFull")
+    job("job.ack")  # its span must not keep the refusal
     assert jobs("queue.pop") is None
     first, second = spans(driver, "process jobs")
     assert "not now" in first["error"] and second["error"] is None
