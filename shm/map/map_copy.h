@@ -7,10 +7,11 @@
  * walk takes what it finds there instead of the current record. So what it reads is exactly the
  * state of the beginning.
  *
- * A large old record is pinned, and saved in pieces (map_pinned.h), because one command may delete
- * gigabytes. Meanwhile each write makes the map grow. So a commit saves twice as many pinned bytes
- * as its own writes have added to the map. Its time thus stays in proportion to those writes, and
- * the pins cost about half of their records' size in free pages, however much is written.
+ * A transaction saves its first 16 MiB of old records at once. But one command may delete
+ * gigabytes, so further large ones are pinned, and saved in pieces (map_pinned.h). Meanwhile each
+ * write makes the map grow. So a commit saves twice as many pinned bytes as its own writes have
+ * added to the map. Its time stays in proportion to those writes, and however much is written, the
+ * map grows by only about half the size of the pinned records, besides their copies.
  *
  * Two threads: the map's owner begins and ends, and another thread may read in between. The map
  * stays open until the end.
@@ -33,6 +34,8 @@ bool map_copy_has_kept(const struct map_copy *copy);
  * kept, however long that takes. Accepts NULL. */
 void map_copy_end(struct map_copy **copy);
 
+/* For tests: replaces the 16 MiB that a transaction saves at once. */
+void map_copy_set_at_once(struct map_copy *copy, uint64_t bytes);
 /* For the owner: returns the bytes of large old records that still have to be saved for the copy.
  * map_copy_continue saves 256 KiB of them, with no transaction open. The owner must call it until
  * none are left, because commits may save nothing. */

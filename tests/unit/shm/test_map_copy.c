@@ -44,6 +44,7 @@ static void copy_under_writes(struct buf *state)
     unsigned writes = random_below(60);
 
     cr_assert_eq(map_copy_begin(&copy, random_map), 0);
+    map_copy_set_at_once(copy, random_below(3) == 0 ? 1u << 20 : 0);
     while (!is_over) {
         MDB_txn *txn;
         cr_assert_eq(map_write_begin(random_map, &txn), 0);
@@ -232,11 +233,28 @@ Test(map_copy, large_records_that_change_again_and_again_do_not_inflate_the_map)
     cr_assert_eq(map_open_writer(&random_map, random_folder, MAP_VALUES), 0);
     change_all(RECORDS, BYTES);
     cr_assert_eq(map_copy_begin(&copy, random_map), 0);
+    map_copy_set_at_once(copy, 0);
     for (unsigned turn = 0; turn < 2 * RECORDS; turn++) {
         change_some(turn * EACH_TURN % RECORDS, EACH_TURN, BYTES + turn);
         map_copy_continue(copy);
     }
     cr_assert_lt(map_end(random_map), 3ul * RECORDS * BYTES, "records, old records, free pages");
+    finish_copy(&copy);
+}
+
+/* A purge deletes in many small steps. */
+Test(map_copy, old_records_take_the_pages_of_those_that_were_deleted_before)
+{
+    enum { RECORDS = 32, BYTES = 500000, EACH_TURN = 2 };
+    struct map_copy *copy;
+    cr_assert_eq(map_open_writer(&random_map, random_folder, MAP_VALUES), 0);
+    change_all(RECORDS, BYTES);
+    cr_assert_eq(map_copy_begin(&copy, random_map), 0);
+    for (unsigned first = 0; first < RECORDS; first += EACH_TURN) {
+        change_some(first, EACH_TURN, 0);
+        map_copy_continue(copy);
+    }
+    cr_assert_lt(map_end(random_map), 3ul * RECORDS * BYTES / 2);
     finish_copy(&copy);
 }
 
@@ -285,6 +303,7 @@ Test(map_copy, does_not_write_to_the_pages_of_a_record_that_it_needs_no_more)
     for (unsigned i = 0; i < 3; i++)
         random_put_large("free", 1, 'f'); /* LMDB reuses pages after two commits */
     cr_assert_eq(map_copy_begin(&copy, random_map), 0);
+    map_copy_set_at_once(copy, 0);
     cr_assert_eq(map_write_begin(random_map, &txn), 0);
     cr_assert_eq(map_put(txn, map_database(random_map, MAP_VALUES_DB), &key, &data, 0), 0);
     cr_assert_eq(map_copy_read(copy, UINT64_MAX, skip_record, &sum, &is_over), 0);
@@ -308,6 +327,7 @@ Test(map_copy, is_given_up_where_the_writer_has_no_space_to_keep_old_records)
     change_all(20, 1u << 20);
     buf_init(&state, RANDOM_STATE_BYTES);
     cr_assert_eq(map_copy_begin(&copy, random_map), 0);
+    map_copy_set_at_once(copy, 0);
     cr_assert_eq(map_copy_read(copy, 1, random_map_note, &state, &is_over), 0);
     small_disk_fill(10u << 20);
     change_all(20, 0);
