@@ -4,7 +4,7 @@ import { createServer, type RequestListener, type ServerResponse } from "node:ht
 import type { AddressInfo } from "node:net";
 
 import { connect, type Client, type ConnectOptions } from "insi";
-import { onTestFinished } from "vitest";
+import { onTestFinished, vi } from "vitest";
 
 /** A client that is closed after the test. */
 export function client(options?: ConnectOptions): Client {
@@ -29,4 +29,18 @@ export function refuse(response: ServerResponse, status: number, type: string): 
 export function latch(): [Promise<void>, () => void] {
   let open!: () => void;
   return [new Promise((resolve) => (open = resolve)), open];
+}
+
+/** Lets the timers of exactly this many seconds fire at once, and counts those that have fired. */
+export function shortenTimers(seconds: number): { count: number } {
+  const [fired, start] = [{ count: 0 }, globalThis.setTimeout];
+  const spy = vi.spyOn(globalThis, "setTimeout").mockImplementation((task, delay, ...rest) => {
+    if (delay !== seconds * 1000) return start(task, delay, ...rest);
+    return start(() => {
+      fired.count++;
+      task(...rest);
+    });
+  });
+  onTestFinished(() => spy.mockRestore());
+  return fired;
 }

@@ -5,7 +5,7 @@ import { setTimeout } from "node:timers/promises";
 import { connect, LeaseLost, type Job } from "insi";
 import { expect, onTestFinished, test, vi } from "vitest";
 
-import { client, latch } from "./helpers.js";
+import { client, latch, shortenTimers } from "./helpers.js";
 
 test("a handler that returns an object commits without a result, with one report", async () => {
   const [db, onError] = [client(), vi.fn()];
@@ -195,6 +195,64 @@ test("after a stall, the longer lease outlasts the handler's extend, but not its
   }
   await queue.work(handler, { signal: stop.signal, onError: vi.fn() });
   expect(leases).toEqual([7, 20, 7]);
+});
+
+/** Lets the clock of leases jump ahead, as it does in a stall. */
+function skipper(): (seconds: number) => void {
+  const realNow = performance.now.bind(performance);
+  let skipped = 0;
+  const clock = vi.spyOn(performance, "now").mockImplementation(() => realNow() + skipped * 1000);
+  onTestFinished(() => clock.mockRestore());
+  return (seconds) => void (skipped += seconds);
+}
+
+// The lease is 600 s, so a stall of 1000 s needs one of 2000 s.
+test.for([
+  ["returns after nine leases", 1000, 9 * 600, 20],
+  ["returns after eleven leases", 1000, 11 * 600, 6],
+  ["was taken away without a stall", 0, 9 * 600, 6],
+] as const)("the lease of a job that %s", async ([key, stall, absence, lease]) => {
+  const [db, skip, timers] = [client(), skipper(), shortenTimers(10)];
+  const queue = db.queue(key, { lease: 600 });
+  const id = (await queue.push("x")) ?? "";
+  const stop = new AbortController();
+  let [other, due] = [undefined as { id: string } | undefined, 0];
+  async function handler(job: Job): Promise<void> {
+    if (other) {
+      due = (await queue.item(id))?.due ?? 0;
+      stop.abort();
+      return;
+    }
+    await db.call("/queue/extend", { key, id: job.attemptId, lease: 0.001 });
+    other = await db.call("/queue/pop", { key, lease: 600, wait: 20 });
+    skip(stall);
+  }
+  const working = queue.work(handler, { signal: stop.signal, onError: vi.fn() });
+  await vi.waitUntil(() => timers.count > 0, 60_000); // The worker has dropped the run's work.
+  skip(absence);
+  await db.call("/queue/nack", { key, id: other?.id });
+  await working;
+  expect(Math.round(due / 100)).toBe(lease);
+});
+
+test("after a step has stalled, the next step has a longer lease", async () => {
+  const [db, key, skip] = [client(), "stalled step", skipper()];
+  const queue = db.queue(key, { lease: 600 });
+  const id = (await queue.push("x")) ?? "";
+  const stop = new AbortController();
+  let [conversions, due] = [0, 0];
+  async function handler(job: Job): Promise<void> {
+    await job.step("convert", async () => {
+      conversions++;
+      skip(1000);
+      await db.call("/queue/extend", { key, id: job.attemptId, lease: 0.001 });
+      await vi.waitUntil(async () => (await queue.item(id))?.attempts === 2, 60_000);
+    });
+    due = (await queue.item(id))?.due ?? 0;
+    stop.abort();
+  }
+  await queue.work(handler, { concurrency: 2, signal: stop.signal, onError: vi.fn() });
+  expect([conversions, Math.round(due / 100)]).toEqual([1, 20]);
 });
 
 test("an attempt fails once its commit has been refused for five minutes", async () => {

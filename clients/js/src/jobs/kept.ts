@@ -5,7 +5,7 @@
 // or else gets a lease that outlasts the stall.
 
 import { HOLD } from "../line.js";
-import { sleep } from "../time.js";
+import { now, sleep } from "../time.js";
 import type { Tx } from "../transaction.js";
 import type { Job } from "./job.js";
 
@@ -47,9 +47,18 @@ const precedingId = (job: Job) => job.attemptId.replace(/\d*$/, (count) => Strin
 /** The part of an id that all attempts of a job share. */
 const itemId = (job: Job) => job.attemptId.replace(/\d*$/, "");
 
-/** The latest run of each job in one worker. */
+/** The leases for which a worker remembers a stall. Other workers may have the job meanwhile. */
+const STALL_LEASES = 10;
+
+/**
+ * The latest run of each job in one worker. A run can be large, and its work gets outdated, so it is
+ * kept briefly. A stall is two numbers, and has occupied a handler for most of a lease. So a worker
+ * remembers about ten stalls for each handler, whatever the lease.
+ */
 export class KeptRuns {
-  readonly #runs = new Map<string, KeptRun>(); // by `itemId`
+  // The keys come from `itemId`. A job that was moved or retried has a new one, and inherits nothing.
+  readonly #runs = new Map<string, KeptRun>();
+  readonly #stalls = new Map<string, { neededTtl: number; until: number }>();
 
   /** `popsEnded` aborts when the worker can get no further job. */
   constructor(readonly popsEnded: AbortSignal) {}
@@ -58,14 +67,15 @@ export class KeptRuns {
   begin(job: Job, perform: (earlier: KeptRun | undefined) => Unacked): Unacked {
     const key = itemId(job);
     const last = this.#runs.get(key);
-    // If another worker has had the job in between, it may have written a part of its work. So
-    // the job runs again, with a lease that keeps the workers from passing it around.
-    const isOvertaken = last && last.job.attemptId !== precedingId(job);
-    if (last?.job.lease.neededTtl) {
-      const ttl = Math.max(last.job.leastLease, isOvertaken ? last.job.lease.neededTtl : 0);
-      if (ttl > job.lease.ttl) job.lengthenLease(ttl);
-    }
-    const unacked = perform(isOvertaken ? undefined : last);
+    // If another worker has had the job in between, it may have written a part of its work.
+    const earlier = last && last.job.attemptId === precedingId(job) ? last : undefined;
+    // A handler that runs again needs a longer lease. Otherwise the workers would pass the job
+    // around, or each of its steps would cost an attempt.
+    const ttl = last
+      ? ttlAfter(last.job, !earlier || unrecorded.has(last.job))
+      : this.#takeStall(key);
+    if (ttl > job.lease.ttl) job.lengthenLease(ttl);
+    const unacked = perform(earlier);
     this.#runs.set(key, { job, unacked });
     void unacked.then((calls) => this.#forget(key, job, calls));
     return unacked;
@@ -73,7 +83,27 @@ export class KeptRuns {
 
   /** A run that has something to pass on stays for one more pop, which may bring its job back. */
   async #forget(key: string, job: Job, calls: Tx | undefined): Promise<void> {
-    if (calls || job.leastLease || unrecorded.get(job)?.size) await sleep(HOLD, this.popsEnded);
-    if (this.#runs.get(key)?.job === job) this.#runs.delete(key);
+    let neededTtl = 0;
+    if (calls || job.leastLease || unrecorded.get(job)?.size) {
+      neededTtl = ttlAfter(job, true); // Later, the job's absence would count as part of the stall.
+      await sleep(HOLD, this.popsEnded);
+    }
+    if (this.#runs.get(key)?.job !== job) return;
+    this.#runs.delete(key);
+    if (!neededTtl) return;
+    for (const [other, { until }] of this.#stalls) if (now() >= until) this.#stalls.delete(other);
+    this.#stalls.set(key, { neededTtl, until: now() - HOLD + STALL_LEASES * job.lease.ttl });
   }
+
+  #takeStall(key: string): number {
+    const stall = this.#stalls.get(key);
+    if (!stall) return 0;
+    this.#stalls.delete(key);
+    return now() < stall.until ? stall.neededTtl : 0;
+  }
+}
+
+/** The seconds of the lease that the attempt after this one needs; 0 if this one has not stalled. */
+function ttlAfter({ lease: { neededTtl }, leastLease }: Job, runsAgain: boolean): number {
+  return neededTtl && Math.max(leastLease, runsAgain ? neededTtl : 0);
 }
