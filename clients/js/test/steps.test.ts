@@ -4,7 +4,7 @@ import { setImmediate, setTimeout } from "node:timers/promises";
 import { InsiError, StepFailed, Suspended, type Job, type Tx } from "insi";
 import { expect, expectTypeOf, onTestFinished, test, vi } from "vitest";
 
-import { client, latch } from "./helpers.js";
+import { client, latch, shortenTimers } from "./helpers.js";
 
 let queues = 0;
 
@@ -287,4 +287,144 @@ test("a step that gives up after the loss of its lease has not failed for good",
   });
   await expect(step).rejects.toThrow("step 'pay' was interrupted");
   await expect(job.ack()).rejects.toThrow("interrupted");
+});
+
+test("at a stop, Suspended waits for the running steps, so that no cleanup cuts them short", async () => {
+  const [cleanup, mailed] = [new AbortController(), vi.fn()];
+  const mail = () => setTimeout(50, 0, { signal: cleanup.signal }).then(mailed, String);
+  const { steps } = await workOnce(async (job, stop) => {
+    const first = job.step("ada", mail);
+    stop();
+    await Promise.all([first, job.step("bob", mail), job.step("eve", mail)]).finally(() =>
+      cleanup.abort(),
+    );
+  });
+  expect([steps, mailed.mock.calls.length]).toEqual([["ada"], 1]);
+});
+
+test("at a stop, all refused calls together wait for ten seconds", async () => {
+  const timers = shortenTimers(10);
+  const [cleanedUp, cleanUp] = latch();
+  const { steps } = await workOnce(async (job, stop) => {
+    const endless = job.step("endless", () => cleanedUp);
+    stop();
+    for (const name of ["ada", "bob"]) await job.step(name, () => 1).catch(String);
+    cleanUp();
+    await endless;
+  });
+  expect([steps, timers.count]).toEqual([["endless"], 1]);
+});
+
+test.for([true, false])("fail is refused after a suspension (awaited: %s)", async (isAwaited) => {
+  const { errors, item, isDead } = await workOnce(async (job, stop) => {
+    stop();
+    const ship = job.step("ship", () => 1);
+    await ship.catch((error: unknown) => (isAwaited ? job.fail(error) : void job.fail(error)));
+  });
+  expect([errors, item?.state, item?.attempts, isDead]).toEqual([[], "ready", 0, false]);
+});
+
+test("a running step may still fail its job after a suspension", async () => {
+  const { isDead } = await workOnce(async (job, stop) => {
+    const [isScreening, beginScreening] = latch();
+    const verdict = isScreening.then(() => job.fail("fraud")); // outside the step's async context
+    const screen = job.step("screen", () => (beginScreening(), verdict));
+    stop();
+    await Promise.all([screen, job.step("ship", () => 1)]);
+  });
+  expect(isDead).toBe(true);
+});
+
+test.for(["postpone", "fail"])(
+  "%s inside a step is not reported as a failed attempt",
+  async (way) => {
+    const { errors, item, steps, isDead } = await workOnce((job) =>
+      job.step("poll", () => (way === "fail" ? job.fail("fraud") : job.postpone(600))),
+    );
+    expect([errors, steps, isDead]).toEqual([[], undefined, way === "fail"]);
+    expect(item?.attempts).toBe(isDead ? undefined : 0);
+  },
+);
+
+const RETRIED: [string, (job: Job) => Promise<unknown>, error: unknown][] = [
+  [
+    "steps",
+    (job) => job.step("pay", () => 1).then(() => job.step("ship", decline)),
+    expect.stringContaining("used twice"),
+  ],
+  [
+    "a step with tries",
+    (job) => job.step("ship", decline, { tries: 2 }),
+    expect.stringContaining("declined"),
+  ],
+  ["a sleep", (job) => job.sleep("nap", 600), undefined],
+  ["a wait", (job) => job.wait("paid", 600), undefined],
+];
+
+test.for(RETRIED)(
+  "an endless retry loop around %s does not hold its worker",
+  async ([, body, error]) => {
+    const warnings = captureWarnings();
+    const { item } = await workOnce(async (job, stop) => {
+      for (let rounds = 0; rounds < 1000; rounds++) {
+        await body(job).catch(String);
+        if (rounds === 2) stop();
+      }
+      throw new Error("the worker has waited for the loop");
+    });
+    expect([item?.state, item?.error]).toEqual(["delayed", error]);
+    expect(warnings()).toEqual([expect.stringContaining("retry loop")]);
+  },
+);
+
+test("a retry loop that gives up still reaches the end of its handler", async () => {
+  const { item } = await workOnce(async (job) => {
+    for (let rounds = 0; rounds < 11; rounds++) {
+      await job
+        .step("pay", () => 1)
+        .then(() => job.step("ship", decline))
+        .catch(String);
+    }
+    await job.postpone(600);
+  });
+  expect(item).toMatchObject({ state: "delayed", attempts: 0 });
+});
+
+test("a result that loses its content in JSON gets one warning for each type", async () => {
+  const warnings = captureWarnings();
+  class Order {
+    id = 9;
+  }
+  const job = (await (await pushed()).queue.pop()) as Job;
+  const response = await job.step("notify", () => new Response());
+  expectTypeOf(response).toBeUnknown();
+  await job.step("remind", () => new Response());
+  await job.step("pay", () => ({ error: Object.assign(new Error("declined"), { code: 51 }) }));
+  await job.step("load", () => [new Order(), new Date(), {}, [], Object.create(null) as object]);
+  expect(warnings()).toEqual([
+    expect.stringMatching(/Response.*'notify'/),
+    expect.stringMatching(/Error.*'pay'/),
+  ]);
+});
+
+test("options in the place of a signal's data get a warning", async () => {
+  const warnings = captureWarnings();
+  const { queue, id } = await pushed();
+  await queue.signal(id, "paid", { unique: "event 7", amount: 9 });
+  await queue.signal(id, "paid", { unique: "event 7" }, {});
+  expect(warnings()).toEqual([]);
+  await queue.signal(id, "paid", { unique: "event 7" });
+  expect(warnings()).toEqual([expect.stringContaining("{ unique }")]);
+});
+
+test.for([
+  [Date.now() / 1000 + 60, 1],
+  [Date.now() + 60_000, 1],
+  [365 * 86400, 0],
+  [Number.MAX_SAFE_INTEGER, 0],
+] as const)("a sleep of %d seconds gets %d warnings of a timestamp", async ([seconds, count]) => {
+  const warnings = captureWarnings();
+  const { item } = await workOnce((job) => job.sleep("nap", seconds));
+  expect(item?.state).toBe("delayed");
+  expect(warnings()).toEqual(Array(count).fill(expect.stringContaining("timestamp")));
 });
