@@ -1,19 +1,21 @@
 """Steps meet timeouts, lost leases, outages, stops and a lack of space."""
 
 import json
+import time
 
 import pytest
 
 from fake_server import NO_LEADER
-from harness import quotas
+from harness import quotas, timing
 from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import PATIENCE, also_green
+from .driver import NAMES, PATIENCE, also_green
 from .proxy import drop_answer, has, reply, with_json
 from .runs import (
     Player,
+    branch,
     find,
     is_suspension,
     sleep,
@@ -29,6 +31,8 @@ from .test_job_features import queue_of
 from .test_jobs import EFFECT
 from .test_schedules import wait_logged
 from .test_steps import begin, signal
+
+CANCELLING = [name for name in NAMES if name != "js"]  # where an error ends a group of steps
 
 
 def end_lease(api, proxy):
@@ -184,24 +188,83 @@ def test_a_finished_step_outlasts_an_outage(connect, api, proxy, is_applied):
 # ---- stops
 
 
-@also_green
-def test_a_worker_that_stops_finishes_its_step_and_hands_the_job_on(db, api, driver):
-    jobs, job = begin(db)
+def stop_during(jobs, actions, names):
+    """Stops a worker while these steps of the actions run. Returns it, its run, and their asks."""
     player = Player(jobs, blind=False, concurrency=2)
     run = player.next()
     jobs("queue.push", value="it reports the stop")
     witness = player.next()
-    (running,) = run.begin("a")
+    run.start(*actions)
+    functions = run.functions(*names)
     player.work.start("stop")
     assert witness.ask.stopping.wait(PATIENCE)
     witness.end()
+    return player.work, run, functions
+
+
+def refuse_a_neighbour(jobs, proxy):
+    """The stop refuses a step while another one runs. Returns the ask of that one, too."""
+    actions = [branch(step("a"), step("refused")), step("running", tries=2)]
+    work, run, (first, running) = stop_during(jobs, actions, ["a", "running"])
+    first.answer()
+    proxy.wait_for(lambda request: request.has("/queue/step") and request.status)
+    return work, run, running
+
+
+@also_green
+@pytest.mark.parametrize("ending", [{"raise": True}, {"dead": "?"}], ids=["raises", "calls fail"])
+def test_a_worker_that_stops_finishes_its_step_and_hands_the_job_on(db, api, driver, ending):
+    jobs, job = begin(db)
+    work, run, (running,) = stop_during(jobs, [step("a")], ["a"])
     running.answer(calls=EFFECT)
     run.results()
-    run.suspends(step("b"))
-    player.work.result()
+    run.start(step("b", tries=1))
+    assert is_suspension(run.outcome())
+    run.end(**ending)
+    work.result()
     assert steps_of(item := find(api, job)) == ["a"] and item["state"] == "ready"
     assert reading.counter(api, "effects") == 1 and not driver.log()
     assert Player(jobs).next().attempt == 1
+
+
+@pytest.mark.parametrize("name", CANCELLING)
+def test_a_step_that_the_stop_refuses_waits_for_the_running_ones(db, api, proxy):
+    """An errgroup or a TaskGroup would cancel them at its error."""
+    jobs, job = begin(db)
+    work, run, running = refuse_a_neighbour(jobs, proxy)
+    assert run.is_waiting(db)
+    running.answer()
+    assert is_suspension(run.outcome()) and steps_of(find(api, job)) == ["a", "running"]
+    run.reraise()
+    work.result()
+    assert find(api, job)["state"] == "ready"
+
+
+@pytest.mark.long
+@pytest.mark.timing
+def test_all_refused_steps_together_wait_for_less_than_the_grace_of_kubernetes(db, api, proxy):
+    jobs, job = begin(db)
+    work, run, running = refuse_a_neighbour(jobs, proxy)
+    began = time.monotonic()
+    for name in "bcd":
+        assert is_suspension(run.outcome())
+        run.start(step(name))
+    assert is_suspension(run.outcome())
+    timing.expect_below(time.monotonic() - began, 15, "the wait for the running step")
+    running.answer(fail="its group has cancelled it")
+    run.reraise()
+    work.result()
+    assert steps_of(item := find(api, job)) == ["a"] and item["state"] == "ready"
+
+
+def test_a_running_step_may_fail_its_job_after_the_stop_has_refused_another(db, api, proxy):
+    jobs, job = begin(db, max_attempts=5)
+    _, run, running = refuse_a_neighbour(jobs, proxy)
+    db("set", key="meanwhile", value="1")  # the refusal comes before this write has ended
+    running.answer(dead="fraud")
+    assert run.outcome().error
+    run.reraise()
+    assert "fraud" in wait_dead(api, job)["error"]
 
 
 # ---- space
