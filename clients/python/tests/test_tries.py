@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NoReturn
@@ -141,6 +142,51 @@ def test_a_failure_that_passes_a_task_group_makes_a_dead_letter_at_once(is_undon
     runs: list[int] = []
     assert "StepFailed: ConnectionError: declined" in outcome(handle, max_attempts=3)
     assert runs == [1]
+
+
+@pytest.mark.parametrize("obstacle", ["error", "neighbour"])
+def test_a_failure_that_is_raised_again_lets_the_undo_finish(obstacle: str) -> None:
+    async def handle(job: insi.aio.Job) -> None:
+        steps = [job.step("pay", decline, tries=1)]
+        if obstacle == "neighbour":  # its early error halts the first run
+            steps.append(job.step("book", flaky, tries=2))
+        failure, *_ = await asyncio.gather(*steps, return_exceptions=True)
+        await asyncio.gather(job.step("undo", undo), return_exceptions=True)
+        raise failure
+
+    flaky = mock.Mock(side_effect=[TimeoutError, None])
+    undo = flaky if obstacle == "error" else mock.Mock(return_value=None)
+    assert "StepFailed" in outcome(handle, max_attempts=3)
+    assert undo.call_count == (2 if obstacle == "error" else 1)
+
+
+@pytest.mark.parametrize("case", ["the function heeds it", "the handler raises its failure again"])
+def test_a_stop_uses_no_try_and_makes_no_dead_letter(db: insi.Client, case: str) -> None:
+    def handle(job: insi.Job) -> None:
+        def await_stop() -> None:
+            begun.set()
+            assert job.stopping.wait(30)
+
+        def pay(tx: insi.Tx) -> None:
+            if case == "the function heeds it":
+                await_stop()
+            decline(tx)
+
+        try:
+            job.step("pay", pay, tries=1)
+        except insi.StepFailed:
+            failures.append("pay")
+            await_stop()
+            with ThreadPoolExecutor() as pool:  # its future keeps the suspension
+                pool.submit(job.step, "undo", print)
+            raise
+
+    jobs = db.queue("q", max_attempts=1, dead="dead")
+    begun, failures, job_id = threading.Event(), list[str](), jobs.push("x")
+    with jobs.worker(handle):
+        assert begun.wait(30)
+    assert (item := jobs.item(job_id)) and (item.state, item.attempts) == ("ready", 0)
+    assert bool(failures) == (case != "the function heeds it")
 
 
 def test_mocks_take_the_new_calls() -> None:
