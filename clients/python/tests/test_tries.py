@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NoReturn
@@ -187,6 +188,13 @@ def test_a_stop_uses_no_try_and_makes_no_dead_letter(db: insi.Client, case: str)
         assert begun.wait(30)
     assert (item := jobs.item(job_id)) and (item.state, item.attempts) == ("ready", 0)
     assert bool(failures) == (case != "the function heeds it")
+
+
+def test_a_step_that_blocks_the_loop_beyond_its_lease_can_fail_for_good() -> None:
+    async def handle(job: insi.aio.Job) -> None:
+        await job.step("pay", lambda tx: decline(time.sleep(0.4)), tries=1)
+
+    assert "StepFailed" in outcome(handle, max_attempts=5, lease=0.3)
 
 
 def test_mocks_take_the_new_calls() -> None:

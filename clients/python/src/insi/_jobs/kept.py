@@ -40,7 +40,7 @@ class KeptRun:
     attempt_id: str
     """The id of the worker's last attempt at the job."""
     work: _Work | None
-    """None once it is too old to commit, or another worker has had the job."""
+    """None if the run has failed, is too old to commit, or another worker has had the job."""
     work_until: float
     needed_lease: float
     """A lease that outlasts the stall. It is 0 if the run has lost its job without a stall."""
@@ -67,6 +67,11 @@ class KeptRuns:
     def keep(self, attempt: Attempt, steps: dict[str, FinishedStep]) -> None:
         work = _Work(steps.copy(), attempt.calls.copy(), attempt.result)
         self._store(attempt, work, attempt.lease.needed_ttl)
+
+    def note_stall(self, attempt: Attempt) -> None:
+        """The run has left no work, but a step's error uses a try only within the lease."""
+        if not attempt.is_settled and (needed_lease := attempt.lease.needed_ttl):
+            self._store(attempt, None, needed_lease)
 
     def pass_on(self, run: KeptRun, attempt: Attempt) -> None:
         """The attempt ends before it has begun, and the worker's next pop may get the job."""
