@@ -77,7 +77,7 @@ export class KeptRuns {
     if (ttl > job.lease.ttl) job.lengthenLease(ttl);
     const unacked = perform(earlier);
     this.#runs.set(key, { job, unacked });
-    void unacked.then((calls) => this.#forget(key, job, calls));
+    void unacked.then((calls) => void this.#forget(key, job, calls));
     return unacked;
   }
 
