@@ -111,7 +111,6 @@ def test_one_job_passes_through_all_libraries(everyone, api):
     assert reading.counter(api, "effects") == len(NAMES)
 
 
-@pytest.mark.extra
 def test_a_sleep_ends_by_itself(db, api):
     player = Player(begin(db)[0])
     run, began = player.next(), time.time()
@@ -138,7 +137,6 @@ def test_only_its_time_ends_a_sleep_which_may_exceed_the_longest_delay(db, api):
     assert steps_of(wait_state(api, job, "delayed")) == ["#sleep trial"]
 
 
-@pytest.mark.extra
 def test_a_skip_ends_only_the_present_sleep(db):
     jobs, job = begin(db)
     signal(jobs, job, "#skip")
@@ -164,7 +162,6 @@ def test_new_code_may_add_drop_and_reorder_steps(db, api):
     wait_completed(api)
 
 
-@pytest.mark.extra
 def test_a_dead_letter_keeps_its_steps_and_gets_signals(db, api):
     jobs, job = begin(db)
     player = Player(jobs)
@@ -235,7 +232,6 @@ def test_a_wait_gets_a_signal_that_came_during_a_step(db, timeout):
     assert run.passes(wait("stop", timeout)) == "pressed"
 
 
-@pytest.mark.extra
 def test_a_signal_that_cannot_arrive_is_an_error(db, api):
     jobs, job = begin(db)
     for wrong in ({"data": None}, {"name": ""}, {"name": "é" * 201}):
@@ -283,7 +279,6 @@ def test_each_step_gets_all_attempts(db, api):
     assert "hopeless" in wait_dead(api, job)["error"]
 
 
-@pytest.mark.extra
 def test_a_step_resets_the_pause_after_a_failure(db, api):
     jobs, job = begin(db, max_attempts=9)
     for _ in range(2):
@@ -420,7 +415,6 @@ def test_a_refusal_fails_the_attempt_even_if_it_is_caught(db, api):
     assert reading.counter(api, "effects") == 0
 
 
-@pytest.mark.extra
 def test_a_handler_cannot_ack_after_a_refusal(db, api):
     jobs, job = begin(db)
     run = Player(jobs).next()
@@ -484,7 +478,6 @@ def test_a_result_that_cannot_be_stored_makes_a_dead_letter_at_once(db, api, ans
     assert reading.counter(api, "effects") == 0
 
 
-@pytest.mark.extra
 def test_without_a_dead_letter_queue_such_a_step_runs_again(db):
     jobs = queue_of(db)
     jobs("queue.push", value="x")
@@ -498,7 +491,6 @@ def test_without_a_dead_letter_queue_such_a_step_runs_again(db):
     player.next().step("report")
 
 
-@pytest.mark.long
 def test_a_sleep_that_does_not_fit_the_journal_makes_a_dead_letter(db, api):
     jobs = queue_of(db, max_attempts=5, dead="dead")
     jobs("queue.create")
@@ -516,7 +508,6 @@ def test_a_sleep_that_does_not_fit_the_journal_makes_a_dead_letter(db, api):
 
 
 @also_green
-@pytest.mark.extra
 def test_steps_run_side_by_side(db, api):
     run = Player(begin(db)[0]).next()
     for ask in reversed(run.begin("a", "b", "c")):
@@ -545,7 +536,6 @@ def test_a_step_that_outlasts_its_handler_is_recorded(db, api, ending):
 
 
 @pytest.mark.parametrize("action", [sleep("nap"), wait("go")], ids=["sleep", "wait"])
-@pytest.mark.extra
 def test_a_sleep_or_wait_beside_a_step_is_refused(db, api, action):
     jobs, job = begin(db)
     run = Player(jobs).next()
@@ -559,7 +549,6 @@ def test_a_sleep_or_wait_beside_a_step_is_refused(db, api, action):
     assert sorted(steps_of(wait_dead(api, job))) == ["failing", "running"]
 
 
-@pytest.mark.extra
 def test_a_race_of_two_waits_is_refused(db, api, proxy):
     jobs, job = begin(db)
     proxy.always(has("/queue/step"), hold(is_refused := threading.Event()))

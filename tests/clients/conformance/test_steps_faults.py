@@ -146,7 +146,6 @@ def test_late_work_is_dropped_once_another_worker_has_had_the_job(db, api, proxy
     assert reading.counter(api, "effects") == 0
 
 
-@pytest.mark.extra
 def test_no_step_follows_the_removal_of_its_job(db, api):
     jobs, job = begin(db)
     run = Player(jobs).next()
@@ -326,7 +325,6 @@ def crowded(request, answer):
     return with_json(answer, body | {"items": [one | {"crowded": True} for one in body["items"]]})
 
 
-@pytest.mark.long
 def test_a_crowded_job_does_not_begin_but_one_that_has_begun_continues(db, api, proxy, driver):
     jobs, job = begin(db)
     proxy.change_answer = crowded

@@ -118,7 +118,6 @@ def test_attempts_are_linked_to_their_push_and_own_the_calls_of_their_job(db, dr
         assert push["id"] in [one["parent"] for one in everything if one["kind"] == "client"]
 
 
-@pytest.mark.extra
 def test_a_step_that_runs_is_a_span_below_its_attempt(db, driver):
     jobs, later = queue_of(db), queue_of(db, name="later")
     job, player = jobs("queue.push", value="v"), Player(jobs)
@@ -172,7 +171,6 @@ def test_a_refusal_a_timeout_and_a_popped_job_end_their_spans(db, driver, proxy)
     work.stop()
 
 
-@pytest.mark.extra
 def test_the_callers_headers_win_and_context_that_does_not_fit_is_left_out(db, driver, api, three):
     jobs = queue_of(db)
     jobs("queue.push", value="v", headers=OWN, within=REQUEST)
@@ -221,7 +219,6 @@ def test_libraries_that_are_upgraded_first_stop_no_producer(db, driver, proxy, a
     assert headers_of(api)[8:] == [{}] * 4
 
 
-@pytest.mark.extra
 def test_a_write_is_repeated_without_its_context_only_if_it_has_not_happened(db, proxy, api):
     jobs = queue_of(db, topics=["t"])
     jobs("queue.create")
@@ -316,7 +313,6 @@ def test_a_wait_for_a_result_makes_no_span(db, driver):
     assert [one["name"] for one in spans(driver)[before:]] == [REQUEST["name"]]
 
 
-@pytest.mark.extra
 def test_each_run_of_a_schedule_begins_a_trace(db, driver, api, proxy):
     expect(api.set("jobs/schedule/s", "0"), 200)  # so it makes up a time at once
     proxy.on(has("/queue/push"), reply(refusal(409, "CONFLICT")))  # another program seems faster
