@@ -15,8 +15,10 @@
 #include "shm/map/map_write.h"
 
 #define COMPACTION_STEP_BYTES (256u << 10)
-#define COMPACTION_NOTED_BYTES (1u << 30) /* more keys than any transaction changes */
-#define COMPACTION_KEEP_BYTES (64u << 10) /* memory kept for those keys between transactions */
+#define COMPACTION_NOTED_BYTES (1u << 30)    /* more keys than any transaction changes */
+#define COMPACTION_KEEP_BYTES (64u << 10)    /* memory kept for those keys between transactions */
+#define COMPACTION_AT_ONCE_BYTES (16u << 20) /* of large values, in each commit */
+#define COMPACTION_LEAVES_BYTES (8u << 20)   /* must stay free for the other pages of both maps */
 
 /* How LMDB fills the leaf pages of a database whose records are appended. */
 struct leaf {
@@ -29,9 +31,10 @@ struct map_compaction {
     struct map *map, *to;
     struct map_place place;
     struct leaf leaf;
-    uint64_t pages;       /* pages that the records so far would fill */
-    struct buf noted;     /* changed by the open transaction: database(1) len(2) key */
-    struct map_gaps gaps; /* large values that the new map does not have yet */
+    uint64_t pages;         /* pages that the records so far would fill */
+    struct buf noted;       /* changed by the open transaction: database(1) len(2) key */
+    struct map_gaps gaps;   /* large values that the new map does not have yet */
+    uint64_t at_once_bytes; /* of large values that the open transaction has brought there */
     struct map_ahead ahead;
 };
 
@@ -184,8 +187,19 @@ static void map_compaction_on_end(struct map_observer *super, bool is_committed)
     struct map_compaction *compaction = (struct map_compaction *)super;
 
     (void)is_committed;
+    compaction->at_once_bytes = 0;
     buf_clear(&compaction->noted);
     buf_shrink(&compaction->noted, COMPACTION_KEEP_BYTES);
+}
+
+/* A gap begins again with each change of its value. So the steps would never catch up with values
+ * that change all the time, as jobs do at each of their steps. */
+static bool map_compaction_brings_at_once(const struct map_compaction *compaction, size_t bytes)
+{
+    const uint64_t needed_bytes = COMPACTION_LEAVES_BYTES + compaction->gaps.missing_bytes + bytes;
+
+    return bytes > MAP_GAP_BYTES && compaction->at_once_bytes + bytes <= COMPACTION_AT_ONCE_BYTES &&
+           map_has_space(compaction->to, needed_bytes);
 }
 
 static int map_compaction_bring(struct map_compaction *compaction, MDB_txn *from, MDB_txn *into,
@@ -200,7 +214,10 @@ static int map_compaction_bring(struct map_compaction *compaction, MDB_txn *from
         return map_delete_any(into, compaction->to->databases[database], key);
     if (found != 0)
         return map_error(map, "get", found);
-    return map_compaction_put(compaction, into, database, key, &data, 0);
+    if (!map_compaction_brings_at_once(compaction, data.mv_size))
+        return map_compaction_put(compaction, into, database, key, &data, 0);
+    compaction->at_once_bytes += data.mv_size;
+    return map_put(into, compaction->to->databases[database], key, &data, 0);
 }
 
 static int map_compaction_on_commit(struct map_observer *super, MDB_txn *from,

@@ -4,9 +4,10 @@
  * LMDB's files never shrink, and LMDB joins pages only when they are less than a quarter full. A
  * compaction walks the map in the order of its keys, in short steps, and appends what it finds to a
  * new map. When a transaction of the owner changes a record that the walk has passed (map_write.h),
- * its commit also brings the new state of that record to the new map. Large values follow in pieces
- * (map_walk.h), so that neither a step nor a commit takes longer for them. After the last step both
- * maps hold the same, and the new one can take the place of the old one.
+ * its commit also brings the new state of that record to the new map. A commit brings up to 16 MiB
+ * of large values, which it has just written itself. Further ones, and those of the walk, follow in
+ * pieces (map_walk.h), so that steps and commits stay short. After the last step both maps hold the
+ * same, and the new one can take the place of the old one.
  *
  * The pages of the new map are filled to three quarters. Full ones would all split at the next
  * insertions, and the map would take twice the space of its data again.

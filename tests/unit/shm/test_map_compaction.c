@@ -12,6 +12,7 @@
 #include "shm/map/map_copy.h"
 #include "shm/map/map_write.h"
 #include "tests/unit/lib/rounds.h"
+#include "tests/unit/lib/small_disk.h"
 
 #define SEEDS rounds(7, 20)
 
@@ -231,6 +232,44 @@ Test(map_compaction, neither_a_step_nor_a_commit_copies_a_whole_large_value)
     cr_assert_gt(count_short_steps(compaction), LARGE_BYTES / STEP_BYTES);
     map_compaction_end(&compaction);
     expect_same(random_map, new_map);
+}
+
+/* Each step of a job rewrites the whole job. A busy worker commits far more of them in a turn than
+ * one step of a compaction copies. */
+Test(map_compaction, ends_while_large_values_change_again_and_again)
+{
+    enum { VALUES = 4, BYTES = 1000000 };
+    static const char *const names[VALUES] = {"a", "b", "c", "d"};
+    struct map_compaction *compaction;
+    cr_assert_eq(map_open_writer(&random_map, random_folder, MAP_VALUES), 0);
+    for (unsigned i = 0; i < VALUES; i++)
+        random_put_large(names[i], BYTES, 'a');
+    open_new();
+    map_compaction_begin(&compaction, random_map, new_map);
+    for (unsigned turn = 0; !step(compaction); turn++) {
+        cr_assert_lt(turn, 200);
+        random_put_large(names[turn % VALUES], BYTES + turn, 'b');
+    }
+    map_compaction_end(&compaction);
+    expect_same(random_map, new_map);
+}
+
+/* A write to a map without space would end the process. Its owner gives the compaction up. */
+Test(map_compaction, a_commit_brings_no_large_value_that_has_no_space)
+{
+    enum { BYTES = 4 << 20 };
+    struct map_compaction *compaction;
+    small_disk_open(16);
+    cr_assert_eq(map_open_writer(&random_map, random_folder, MAP_VALUES), 0);
+    cr_assert_eq(map_open_writer(&new_map, small_disk, MAP_VALUES), 0);
+    map_compaction_begin(&compaction, random_map, new_map);
+    finish(compaction);
+    small_disk_fill(BYTES / 2);
+    random_put_large("a", BYTES, 'a');
+    cr_assert_eq(map_compaction_missing_bytes(compaction), BYTES);
+    map_compaction_end(&compaction);
+    map_close(&new_map);
+    small_disk_close();
 }
 
 /* ---- sizes ---- */
