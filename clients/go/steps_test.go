@@ -3,6 +3,7 @@ package insi_test
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -235,13 +236,17 @@ func TestLoopThatRetriesRefusedStepsEndsWithItsContext(t *testing.T) {
 		"down": func(ctx context.Context, job *insi.Job, _ func()) error {
 			return failStep(ctx, job, "ship", 2, errDown)
 		},
+		"has failed with": func(ctx context.Context, job *insi.Job, _ func()) error { // a step that never begins
+			failStep(ctx, job, "charge "+rand.Text(), 0, errDown)
+			return failStep(ctx, job, "ship", 0, nil)
+		},
 		"": func(ctx context.Context, job *insi.Job, stop func()) error {
 			stop()
 			return failStep(ctx, job, "ship", 0, nil)
 		},
 	} {
 		db, logged := runUntilStop(t, func(ctx context.Context, job *insi.Job, stop func()) error {
-			for range 10 {
+			for range 100 {
 				if try(ctx, job, stop); ctx.Err() != nil {
 					return ctx.Err()
 				}
@@ -253,6 +258,17 @@ func TestLoopThatRetriesRefusedStepsEndsWithItsContext(t *testing.T) {
 		wantText(t, logged, text)
 		want(t, strings.Count(logged, "\n"), min(len(text), 1))
 	}
+}
+
+func TestHandlerMayPostponeItsJobAfterAFewRetries(t *testing.T) {
+	t.Parallel()
+	db := runOnce(t, func(ctx context.Context, job *insi.Job) error {
+		for range 5 {
+			_ = cmp.Or(failStep(ctx, job, "charge", 0, nil), failStep(ctx, job, "ship", 0, errDown))
+		}
+		return job.Postpone(ctx, time.Hour)
+	})
+	want(t, failure(t, db), "")
 }
 
 func TestStepThatReturnsItsJobLogsNoFailedAttempt(t *testing.T) {

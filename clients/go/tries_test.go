@@ -54,13 +54,18 @@ func TestInterruptedStepDoesNotFailForGood(t *testing.T) {
 	want(t, err != nil && !errors.Is(err, insi.ErrStepFailed), true)
 }
 
-func TestFailureMakesADeadLetterUnlessItIsJoinedWithAnEarlyError(t *testing.T) {
+func TestFailureMakesADeadLetterUnlessAStepThatWasNotCancelledHasAnotherError(t *testing.T) {
 	t.Parallel()
-	for _, joins := range []bool{false, true} {
+	for _, c := range []struct {
+		cancels, undoes bool
+		letters         int
+	}{{false, false, 0}, {true, false, 1}, {true, true, 0}} {
 		db := runOnce(t, func(ctx context.Context, job *insi.Job) error {
+			group, cancel := context.WithCancel(ctx)
+			defer cancel()
 			began, hasFailed, early := make(chan struct{}), make(chan struct{}), make(chan error)
 			go func() {
-				_, err := insi.StepWith(ctx, job, "car", insi.StepOptions{Tries: 2}, func(*insi.Tx) (any, error) {
+				_, err := insi.StepWith(group, job, "car", insi.StepOptions{Tries: 2}, func(*insi.Tx) (any, error) {
 					close(began)
 					<-hasFailed
 					return nil, errDown
@@ -68,15 +73,32 @@ func TestFailureMakesADeadLetterUnlessItIsJoinedWithAnEarlyError(t *testing.T) {
 				early <- err
 			}()
 			<-began
-			final := failStep(ctx, job, "hotel", 1, errDown)
+			final := failStep(group, job, "hotel", 1, errDown)
+			if c.cancels {
+				cancel()
+			}
 			close(hasFailed)
-			if err := <-early; joins {
-				return errors.Join(final, err)
+			if <-early; c.undoes {
+				failStep(ctx, job, "undo", 0, nil) // the early error refuses it
 			}
 			return final
 		}, insi.WithDead("dead"))
-		want(t, must(db.Queue("dead").Length(t.Context())).Ready == 0, joins)
+		want(t, deadLetters(t, db), c.letters)
 	}
+}
+
+func TestErrorDuringAStopUsesNoTry(t *testing.T) {
+	t.Parallel()
+	db, logged := runUntilStop(t, func(ctx context.Context, job *insi.Job, stop func()) error {
+		_, err := insi.StepWith(ctx, job, "convert", insi.StepOptions{Tries: 1}, func(*insi.Tx) (any, error) {
+			stop()
+			return nil, errors.New("signal: terminated")
+		})
+		return err
+	}, insi.WithDead("dead"))
+	wantText(t, logged, "signal: terminated")
+	want(t, deadLetters(t, db), 0)
+	want(t, failure(t, db), "")
 }
 
 func TestHandlerThatReturnsAFailureMayHavePostponedItsJob(t *testing.T) {
@@ -103,4 +125,103 @@ func TestFailureInsideAFinishedStepLetsLaterStepsRenewTheAttempts(t *testing.T) 
 	}
 	want(t, strings.Count(logged.String(), "\n"), 1)
 	wantText(t, logged.String(), "a step has failed for good")
+}
+
+func deadLetters(t *testing.T, db *insi.Client) int {
+	return int(must(db.Queue("dead").Length(t.Context())).Ready)
+}
+
+func TestFailureThatIsReturnedAfterItsUndoMakesADeadLetterUnlessTheUndoHasFailed(t *testing.T) {
+	t.Parallel()
+	for undoError, letters := range map[error]int{nil: 1, errDown: 0} {
+		for _, isRecorded := range []bool{false, true} {
+			db, job := popNew(t)
+			if isRecorded {
+				wantErr(t, failStep(t.Context(), job, "pay", 1, errDown), insi.ErrStepFailed)
+				must(insi.Step(t.Context(), job, "note", countStep))
+			}
+			wantErr(t, job.Postpone(t.Context(), 0))
+			ctx, stop := context.WithCancel(t.Context())
+			wantErr(t, db.Queue("q", insi.WithDead("dead")).Work(ctx, 1, func(ctx context.Context, job *insi.Job) error {
+				defer stop()
+				return errors.Join(failStep(ctx, job, "pay", 1, errDown), failStep(ctx, job, "undo", 0, undoError))
+			}))
+			want(t, deadLetters(t, db), letters)
+		}
+	}
+}
+
+func TestHandlerMayContinueAfterAStepThatHasFailedWithItsInnerStep(t *testing.T) {
+	t.Parallel()
+	for _, hasNeighbourFailed := range []bool{false, true} {
+		_, job := popNew(t)
+		ctx, ended := t.Context(), make(chan error)
+		began, hasFailed := make(chan struct{}), make(chan struct{})
+		go func() {
+			_, err := insi.StepWith(ctx, job, "trip", insi.StepOptions{Tries: 1}, func(*insi.Tx) (any, error) {
+				return insi.Step(ctx, job, "hotel", func(*insi.Tx) (any, error) {
+					close(began)
+					<-hasFailed
+					return nil, errDown
+				})
+			})
+			ended <- err
+		}()
+		if <-began; hasNeighbourFailed {
+			wantErr(t, failStep(ctx, job, "car", 0, errDown), errDown)
+		}
+		close(hasFailed)
+		wantErr(t, <-ended, insi.ErrStepFailed)
+		want(t, errors.Is(failStep(ctx, job, "undo", 0, nil), insi.ErrBadRequest), hasNeighbourFailed)
+	}
+}
+
+func TestNextRunContinuesAfterAStepThatHasFailedWithTheStepOfItsGoroutine(t *testing.T) {
+	t.Parallel()
+	db, job := popNew(t)
+	ctx, ended := t.Context(), make(chan error)
+	for _, isRefused := range []bool{true, false} {
+		_, err := insi.StepWith(ctx, job, "trip", insi.StepOptions{Tries: 1}, func(*insi.Tx) (any, error) {
+			go func() { ended <- failStep(ctx, job, "hotel", 0, errDown) }()
+			return nil, <-ended
+		})
+		wantErr(t, err, insi.ErrStepFailed)
+		want(t, failStep(ctx, job, "undo", 0, nil) != nil, isRefused)
+		wantErr(t, job.Nack(ctx, 0, nil))
+		job = must(db.Queue("q").Pop(ctx, 0))
+	}
+}
+
+func TestFailureStaysOnlyIfTheHandlerHasContinued(t *testing.T) {
+	t.Parallel()
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	// An errgroup cancels its remaining steps. After a deadline, only the next run can undo.
+	for next, stays := range map[context.Context]bool{cancelled: false, expired: true} {
+		db, job := popNew(t)
+		ctx := t.Context()
+		wantErr(t, failStep(ctx, job, "pay", 1, errDown), insi.ErrStepFailed)
+		wantErr(t, failStep(next, job, "next", 0, nil), next.Err())
+		wantErr(t, job.Nack(ctx, 0, nil))
+		want(t, failStep(ctx, must(db.Queue("q").Pop(ctx, 0)), "pay", 1, nil) != nil, stays)
+	}
+}
+
+func TestStepThatEndsBesideANestedFailureDoesNotMakeItStay(t *testing.T) {
+	t.Parallel()
+	db, job := popNew(t)
+	ctx, ended := t.Context(), make(chan error)
+	trip := func(cause error) error {
+		_, err := insi.Step(ctx, job, "trip", func(*insi.Tx) (any, error) { return nil, failStep(ctx, job, "hotel", 1, cause) })
+		return err
+	}
+	must(insi.Step(ctx, job, "mail", func(*insi.Tx) (bool, error) {
+		go func() { ended <- trip(errDown) }()
+		return errors.Is(<-ended, insi.ErrStepFailed), nil
+	}))
+	wantErr(t, job.Nack(ctx, 0, nil))
+	job = must(db.Queue("q").Pop(ctx, 0))
+	wantErr(t, trip(nil))
 }
