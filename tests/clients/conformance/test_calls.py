@@ -376,6 +376,16 @@ def test_blobs(db, api, tmp_path):
     expect(api.blob("GET", "a/b"), 404)
 
 
+def test_a_longer_name_does_not_stand_for_a_missing_one(db, api, proxy):
+    """The libraries look a blob or a queue up in a list, with its name as the prefix."""
+    expect(api.blob("PUT", "photo2", b"x"), 200)
+    assert db("blobs.stat", key="photo") is None
+
+    expect(api.queue_new("jobs2", lease=700), 200)
+    assert db.open("queue", name="jobs")("queue.pop") is None
+    assert {one.json["lease"] for one in proxy.requests if one.call == "/queue/pop"} == {30}
+
+
 def test_a_blob_has_a_digest_headers_parts_and_an_address(db, proxy, token, tmp_path):
     key, content = "a/../é ?.txt", random.randbytes(1000)
     source, copy = tmp_path / "source", tmp_path / "copy"

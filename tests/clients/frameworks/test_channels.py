@@ -46,6 +46,19 @@ async def test_hosts_have_the_forms_of_channels_redis(db, shared):
     assert await layer.receive(channel) == {"n": 1}
 
 
+async def test_a_group_or_a_prefix_does_not_include_one_with_a_longer_name(db):
+    layer, other = ChannelLayer(), ChannelLayer(prefix="asgi2")
+    await layer.group_add("room1", "near")
+    await layer.group_add("room10", "far")
+    await other.group_add("room1", "far")
+    for sender in layer, other:
+        await sender.group_send("room1", {})
+    assert [queue.name for queue in db.queues()] == ["asgi/near", "asgi2/far"]
+    await layer.flush()
+    assert [queue.name for queue in db.queues()] == ["asgi2/far"]
+    assert [entry.key for entry in db.cache.list()] == ["asgi2/room1/far"]
+
+
 class Chat(AsyncWebsocketConsumer):
     groups = ("chat",)
 

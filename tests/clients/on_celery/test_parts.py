@@ -26,7 +26,7 @@ from insi._net.request import read_request
 from insi._net.session import Session
 from insi.celery import _sources
 from insi.celery._fragments import Reassembler, publish_any_size
-from kombu.exceptions import OperationalError
+from kombu.exceptions import ChannelError, OperationalError
 
 from fake_server import Answer, refusal
 from harness.wait import until
@@ -346,6 +346,16 @@ def test_a_push_of_a_large_callback_is_sent_once(db, proxy, make_app, monkeypatc
     proxy.on(faults.has("/queue/push"), faults.replace_answer(Answer(404, b"a page")), times=5)
     app.backend.mark_as_done(part.id, 3, part)
     assert db.queue("celery").length().ready == 1
+
+
+def test_an_exchange_or_a_queue_does_not_include_one_with_a_longer_name(db, make_app):
+    with make_app().connection() as connection, connection.channel() as channel:
+        for name in "mail", "mail2":
+            kombu.Queue(f"{name}.out", kombu.Exchange(name), "key")(channel).declare()
+        connection.Producer(channel).publish("x", "key", exchange="mail")
+        assert [queue.name for queue in db.queues()] == ["mail.out"]
+        with pytest.raises(ChannelError, match="NOT_FOUND"):
+            channel.queue_declare("mail", passive=True)
 
 
 def test_a_job_that_an_operator_brings_back_is_delivered_again(db):
