@@ -1,13 +1,15 @@
-"""All libraries run drawn handlers of one queue, while workers and leaders are killed and frozen.
+"""All libraries run drawn handlers of one queue, amid deploys, and killed or frozen processes.
 
 No finished step may run again, each step's transaction must commit once, and all runs of a job must
-get the same results, signals and timeouts.
+get the same results, signals and timeouts. A saga must end fully done or fully undone, and must not
+be undone before a step has used up its tries.
 """
 
 import collections
 import concurrent.futures
 import contextlib
 import itertools
+import math
 import random
 import signal
 import threading
@@ -20,46 +22,96 @@ from harness.wait import until
 from . import reading
 from .driver import NAMES, Failed
 from .proxy import drop_answer, is_write
-from .runs import sleep, step, wait
+from .runs import branch, is_step_failure, sleep, step, wait
+from .test_stalls import ON_A_LOOP
 
 JOBS = 12  # for each fault
 LEASE = 4
 FAILING = 0.1  # of the steps' functions
+DECLINED = 0.01  # of those of sagas, with StepFailed
+SLOW = 0.3  # of all functions, so that a neighbour ends first
 DROPPED = 0.01  # of the answers to writes
 PATIENCE = 120
 
 
+class StepFailed(Exception):
+    """Stands for the library's error in a drawn handler."""
+
+
+def is_undo(name):
+    return name.startswith("undo/")
+
+
+def steps_in(actions):
+    """Their steps, also those of branches."""
+    flat = [one for action in actions for one in action.get("do", [action])]
+    return {one["name"]: one for one in flat if one["op"] == "step"}
+
+
 class Job:
-    """A drawn handler, and what its runs have seen."""
+    """A drawn handler, and what its runs have seen. A saga undoes its steps after StepFailed."""
 
     def __init__(self, number, chance):
         self.key, self.id = f"jobs/{number}", None
+        self.is_saga = chance.random() < 0.5
         self.parts = []  # each is a list of actions that run side by side
         self.signals = []  # in the order in which the handler must get them
         self.seen = {}  # the first outcome of each step and wait
+        self.failing = {}  # the share of errors, for the steps that are not as usual
+        self.errors, self.declined = collections.Counter(), set()  # of the steps' functions
+        self.begun = set()  # the steps whose functions have run
+        self.undoes_from = None  # the place of the part that has failed, once an undo has run
+        self.before_undo = chance.choice([[], [], [sleep("before the undo", 0.1)]])
         for place in range(chance.randint(2, 8)):
             kind = chance.choices(["steps", "sleep", "wait"], [4, 1, 2])[0] if place else "steps"
             if kind == "steps":
-                self.parts.append([step(f"{place}{one}") for one in "abc"[: chance.randint(1, 3)]])
+                names = [f"{place}{one}" for one in "abc"[: chance.randint(1, 3)]]
+                self.parts.append([self.draw_branch(name, chance) for name in names])
             elif kind == "sleep":
                 self.parts.append([sleep(str(place), chance.uniform(0, 0.5))])
             else:
                 self.signals.append((chance.choice(["go", "stop"]), place))
                 self.parts.append([wait(self.signals[-1][0], chance.choice([0, 0.1]))])
 
+    def draw_branch(self, name, chance):
+        first = self.draw_step(name, chance)
+        return branch(first, self.draw_step(f"{name}2", chance)) if chance.random() < 0.2 else first
+
+    def draw_step(self, name, chance):
+        tries = chance.choice([None, 1, 2, 3, 4]) if self.is_saga else None
+        if tries and chance.random() < 0.3:
+            self.failing[name] = chance.choice([0.5, 0.5, 1])
+        return step(name, tries)
+
     def note(self, what, outcome):
         first = self.seen.setdefault(what, outcome)
         assert outcome == first, f"{self.key}: {what} has given {first!r}, and now {outcome!r}"
 
+    def note_results(self, actions, results):
+        for action, result in zip(actions, results, strict=True):
+            if action["op"] == "branch":
+                self.note_results(action["do"], result)
+            elif action["op"] == "step":
+                self.note(action["name"], result)
+
     def run(self):
-        """Yields the actions of one run, and gets their results."""
+        """Yields the actions of one run, and gets their results. Returns how the job ends."""
         for place, actions in enumerate(self.parts):
             if actions[0]["op"] == "wait":
                 yield from self.wait_for_signal(place, actions[0])
                 continue
-            for action, result in zip(actions, (yield actions), strict=True):
-                if action["op"] == "step":
-                    self.note(action["name"], result)
+            try:
+                self.note_results(actions, (yield actions))
+            except StepFailed:
+                for undos in filter(None, [self.before_undo, *self.undos(place)]):
+                    self.note_results(undos, (yield undos))
+                return "undone"
+        return "done"
+
+    def undos(self, place):
+        """The groups of steps that undo the parts up to this one, which has failed."""
+        parts = reversed(self.parts[: place + 1])
+        return [[step(f"undo/{place}/{name}") for name in steps_in(part)] for part in parts]
 
     def wait_for_signal(self, place, short_wait):
         """The signal races with two timeouts. If it is lost, the job never ends."""
@@ -70,11 +122,42 @@ class Job:
                 break
         assert data == place, f"{self.key}: wait {place} has got the signal {data}"
 
+    def note_undo(self, place, running):
+        assert all(map(is_undo, running)), f"{self.key}: an undo has overtaken a step: {running}"
+        assert self.undoes_from in (None, place), f"{self.key}: another part has failed before"
+        self.undoes_from = place
+        assert any(
+            name in self.declined or self.errors[name] >= one.get("tries", math.inf)
+            for name, one in steps_in(self.parts[place]).items()
+        ), f"{self.key}: part {place} is undone after the errors {dict(self.errors)}"
+
+    def draw_error(self, name, chance):
+        """The members of the answer for a step's function."""
+        if self.is_saga and not is_undo(name) and chance.random() < DECLINED:
+            self.declined.add(name)
+            return {"final": "declined"}
+        if chance.random() < self.failing.get(name, FAILING):
+            self.errors[name] += 1
+            return {"fail": "a hiccup"}
+        return {}
+
     def judge(self, stored):
-        names = [one["name"] for part in self.parts for one in part if one["op"] == "step"]
-        *commits, last = stored[self.key].split()
-        assert sorted(commits) == sorted(self.seen[name] for name in names), self.key
-        assert last == "end", self.key
+        """Returns how the job has ended."""
+        *commits, ending = stored[self.key].split()
+        names, place = [commit.partition(":")[0] for commit in commits], self.undoes_from
+        assert ending == ("done" if place is None else "undone"), self.key
+        assert len(set(names)) == len(names), f"{self.key}: a step has committed twice: {commits}"
+        undos = [] if place is None else self.undos(place)
+        whole = steps_in(itertools.chain(*self.parts[:place], *undos))
+        failed = {} if place is None else steps_in(self.parts[place])
+        results = {
+            commit for name, commit in zip(names, commits, strict=True) if name not in failed
+        }
+        assert results == {self.seen[name] for name in whole}, self.key
+        assert self.begun <= whole.keys() | failed.keys(), f"{self.key}: a step was not undone"
+        assert not failed or failed.keys() - names, f"{self.key}: no step has failed: {commits}"
+        assert names == sorted(names, key=is_undo), f"{self.key}: an undo came early: {commits}"
+        return ending
 
 
 class Worker:
@@ -82,8 +165,8 @@ class Worker:
 
     def __init__(self, storm, name):
         self.storm, self.name = storm, name
-        self.runs = {}  # the job, its generator, and what had finished before the last actions
-        self.trap = None  # a signal for the process, at its next step
+        self.runs = {}  # the job, its generator, and the steps that its last actions must not run
+        self.trap = None  # is called at its next step
         self.is_trapped = threading.Event()
         db = storm.connect(name, is_own=True)
         self.process = db.driver.process
@@ -94,7 +177,7 @@ class Worker:
         try:
             if ask.step:
                 self.perform(ask)
-            elif ask.error:
+            elif ask.error and not is_step_failure(ask):
                 self.storm.errors[ask.error["type"]] += 1
                 ask.answer(**{"raise": True})
             else:
@@ -108,31 +191,40 @@ class Worker:
         else:
             run = (job := self.storm.jobs[int(ask.value)]).run()
         try:
-            actions = run.send(ask.results)
-        except StopIteration:
-            ask.answer(calls=[{"op": "append", "key": job.key, "value": "end "}])
+            actions = run.throw(StepFailed) if ask.error else run.send(ask.results)
+        except StopIteration as end:
+            ask.answer(calls=[{"op": "append", "key": job.key, "value": f"{end.value} "}])
         else:
-            self.runs[ask.run or ask.number] = job, run, set(job.seen)
-            ask.answer(do=actions)
+            undone = {} if job.undoes_from is None else steps_in(itertools.chain(*job.parts))
+            self.runs[ask.run or ask.number] = job, run, {*job.seen, *undone}
+            ask.answer(do=actions, settle=self.settles(job, actions))
+
+    def settles(self, job, actions):
+        """Whether the handler waits for all actions. A saga must, unless its library does."""
+        is_flat = all(action["op"] != "branch" for action in actions)
+        must_wait = job.is_saga and not (is_flat and self.name in ON_A_LOOP)
+        return must_wait or self.storm.chance.random() < 0.3
 
     def perform(self, ask):
-        job, _, finished = self.runs[ask.run]
-        assert ask.step not in finished, f"{job.key}: the finished step {ask.step} runs again"
+        job, _, ended = self.runs[ask.run]
+        assert ask.step not in ended, f"{job.key}: step {ask.step} runs after its end or an undo"
+        job.begun.add(ask.step)
+        if is_undo(ask.step):
+            running = [one.step for one in ask.driver.asks.copy().values() if one.run == ask.run]
+            job.note_undo(int(ask.step.split("/")[1]), running)
         chance, result = self.storm.chance, f"{ask.step}:{next(self.storm.numbers)}"
-        answer = {
-            "result": result,
-            "calls": [{"op": "append", "key": job.key, "value": result + " "}],
-        }
-        if chance.random() < FAILING:
-            answer["fail"] = "a hiccup"
+        calls = [{"op": "append", "key": job.key, "value": result + " "}]
+        answer = {"result": result, "calls": calls} | job.draw_error(ask.step, chance)
         self.storm.steps[self.name] += 1
         trap, self.trap = self.trap, None
-        if trap and chance.random() < 0.5:  # otherwise the signal races with the commit
-            self.process.send_signal(trap)
-        ask.answer(**answer)
+        if trap and chance.random() < 0.5:  # otherwise the trap races with the commit
+            trap()
+        if not trap and chance.random() < SLOW:
+            threading.Timer(chance.uniform(0, 0.2), ask.answer, kwargs=answer).start()
+        else:
+            ask.answer(**answer)
         if trap:
-            self.process.send_signal(trap)
-            self.trapped_job = job
+            trap()
             self.is_trapped.set()
 
 
@@ -142,6 +234,7 @@ class Storm:
         self.plan = random.Random(seeds.draw())  # only the test's thread draws from it
         self.chance, self.numbers = random.Random(seeds.draw()), itertools.count()
         self.jobs, self.sending, self.findings = [], [], []
+        self.has_ended = threading.Event()  # after a failure, no sender must wait for its job
         self.steps, self.errors = collections.Counter(), collections.Counter()
         self.queues = [self.open_queue(connect(name)) for name in NAMES]
         self.workers = {name: Worker(self, name) for name in NAMES}
@@ -163,28 +256,34 @@ class Storm:
         for _ in range(count):
             self.jobs.append(job := Job(len(self.jobs), self.plan))
             queue, seed = self.plan.choice(self.queues), self.plan.random()
-            job.id = queue.start("queue.push", value=str(len(self.jobs) - 1)).result(PATIENCE)
+            pushing = queue.start("queue.push", value=str(len(self.jobs) - 1), order_key=job.key)
+            job.id = pushing.result(PATIENCE)
             self.sending.append(self.senders.submit(self.send, queue, job, random.Random(seed)))
 
-    @staticmethod
-    def send(queue, job, chance):
-        """Each signal comes early or late, and some come twice."""
+    def send(self, queue, job, chance):
+        """Each signal comes early or late, by id or by order key, and some come twice."""
+        ways = [("queue.signal", {"id": job.id}), ("queue.signal_by_key", {"order_key": job.key})]
+
+        def is_late(place):
+            return (place, 0) in job.seen or job.undoes_from is not None or self.has_ended.is_set()
+
         for name, place in job.signals:
             if chance.random() < 0.7:
-                until(lambda at=place: (at, 0) in job.seen, "a wait times out", 5 * PATIENCE, 0.05)
-            arguments = {"id": job.id, "name": name, "data": place, "unique": str(place)}
-            queue.start("queue.signal", **arguments).result(PATIENCE)
-            try:
-                if chance.random() < 0.5:
-                    queue.start("queue.signal", **arguments).result(PATIENCE)
-            except Failed as error:
-                assert error.is_a("NotFound"), error
+                until(lambda at=place: is_late(at), "a wait times out", 5 * PATIENCE, 0.05)
+            for is_repeat in [False, True][: chance.randint(1, 2)]:
+                op, to = chance.choice(ways)
+                sending = queue.start(op, name=name, data=place, unique=str(place), **to)
+                try:
+                    sending.result(PATIENCE)
+                except Failed as error:
+                    may_have_ended = is_repeat or job.undoes_from is not None
+                    assert may_have_ended and error.is_a("NotFound"), error
 
-    def trap(self, name, number):
-        """Sends the signal to this library's worker while it runs a step."""
+    def trap(self, name, act):
+        """Calls act with this library's worker while that runs a step."""
         worker = self.workers[name]
         worker.is_trapped.clear()
-        worker.trap = number
+        worker.trap = lambda: act(worker)
         self.push()
         while not worker.is_trapped.wait(0.5):  # the others may have taken all jobs
             self.wait_until(lambda: True, "nothing is wrong")
@@ -193,11 +292,17 @@ class Storm:
         return worker
 
     def kill_worker(self, name):
-        self.trap(name, signal.SIGKILL).process.wait()
+        self.trap(name, lambda worker: worker.process.kill()).process.wait()
         self.workers[name] = Worker(self, name)
 
+    def deploy(self, name):
+        old = self.trap(name, lambda worker: worker.work.start("stop"))
+        self.workers[name] = Worker(self, name)
+        self.wait_until(old.work.ended.is_set, "the old worker has ended")
+        old.work.result()
+
     def freeze_worker(self, name, api):
-        worker = self.trap(name, signal.SIGSTOP)
+        worker = self.trap(name, lambda worker: worker.process.send_signal(signal.SIGSTOP))
         try:
             self.wait_until(lambda: not held_by(api, worker.process), "its leases have ended")
         finally:
@@ -231,12 +336,14 @@ def held_by(api, process):
 @pytest.mark.slow
 @pytest.mark.expiry
 @pytest.mark.timeout(900)
-def test_no_finished_step_runs_again_and_no_signal_is_lost(make_cluster, make_proxy, get_driver):
+def test_no_step_repeats_no_signal_is_lost_and_no_saga_ends_halfway(
+    make_cluster, make_proxy, get_driver, request
+):
     cluster = make_cluster(3).start()
     cluster.wait_voters()
     token, proxy = cluster.create_key("steps"), make_proxy(cluster)
     chance = random.Random(seeds.draw())
-    proxy.always(lambda request: is_write(request) and chance.random() < DROPPED, drop_answer)
+    proxy.always(lambda sent: is_write(sent) and chance.random() < DROPPED, drop_answer)
 
     def connect(name, is_own=False):
         return get_driver(name, is_own).connect(endpoints=proxy.urls, token=token, timeout=PATIENCE)
@@ -246,10 +353,14 @@ def test_no_finished_step_runs_again_and_no_signal_is_lost(make_cluster, make_pr
 
     senders = concurrent.futures.ThreadPoolExecutor(100 * JOBS)
     storm = Storm(cluster, connect, senders)
+    request.addfinalizer(storm.has_ended.set)
     faults = [*itertools.product(["kill", "freeze"], [*NAMES, "leader", "leader"])]
+    faults += [("deploy", name) for name in NAMES]
     for fault, victim in storm.plan.sample(faults, len(faults)):
         if victim == "leader":
             getattr(storm, f"{fault}_leader")()
+        elif fault == "deploy":
+            storm.deploy(victim)
         elif fault == "kill":
             storm.kill_worker(victim)
         else:
@@ -260,6 +371,8 @@ def test_no_finished_step_runs_again_and_no_signal_is_lost(make_cluster, make_pr
         stored = reading.values(api)
     senders.shutdown()
     storm.wait_until(lambda: True, "nothing is wrong")
-    for job in storm.jobs:
-        job.judge(stored)
-    print(f"{len(storm.jobs)} jobs; steps: {dict(storm.steps)}; errors: {dict(storm.errors)}")
+    endings = [job.judge(stored) for job in storm.jobs]
+    sagas = collections.Counter(itertools.compress(endings, (job.is_saga for job in storm.jobs)))
+    print(f"{len(storm.jobs)} jobs; sagas: {dict(sagas)}")
+    print(f"steps: {dict(storm.steps)}; errors: {dict(storm.errors)}")
+    assert sagas["done"] and sagas["undone"]
