@@ -1,25 +1,29 @@
 """A worker stalls for a whole lease, and another one has the job before it returns.
 
 The job must then run again. With the same lease, it would go from worker to worker until it is
-dead. A worker remembers the stall as long as the kept run.
+dead. So a worker remembers the stall for ten leases.
 
 Go is left out, because a handler cannot hold up its renewals.
 """
 
+import collections
+import functools
 import random
 import time
 
 import pytest
 
 from fake_server import NO_LEADER, refusal
+from harness import seeds
 from harness.client import expect
 from harness.wait import until
 
 from . import reading
 from .driver import NAMES, PATIENCE
 from .proxy import has, reply
-from .runs import Player, step
+from .runs import Player, find, step
 from .test_holds import is_extend, is_hold
+from .test_job_features import queue_of
 from .test_jobs import EFFECT, LEASE, fill, wait_empty
 
 STALLING = [name for name in NAMES if name != "go"]
@@ -80,29 +84,72 @@ def test_so_has_the_run_that_repeats_a_late_step(db, api, proxy):
     assert reading.counter(api, "effects") == 1
 
 
-@pytest.mark.long
-@pytest.mark.timing
-@pytest.mark.parametrize("name", ON_A_LOOP)
-@pytest.mark.parametrize("seed", range(6))
-def test_a_job_that_blocks_and_returns_soon_runs_at_most_once_more_than_it_has_workers(
-    get_driver, name, api, proxy, token, seed
-):
-    def handle(ask):
-        if ask.step:
-            runs.append(ask.attempt)
-            ask.answer(block=stall * lease, calls=EFFECT)
-        elif ask.error:
-            ask.answer(**{"raise": True})
-        else:
-            ask.answer(**{} if ask.results else {"do": [step("block")]})
+@pytest.mark.parametrize("name", STALLING)
+def test_so_has_the_run_that_only_records_a_late_step(db, api, proxy):
+    """Its next step may stall too, and each one would cost an attempt."""
+    jobs = queue_of(db, lease=LEASE)
+    job, player = jobs("queue.push", value="x"), Player(jobs, concurrency=2)
+    run = player.next()
+    (late,) = run.begin("convert")
+    proxy.always(is_extend, reply(NO_LEADER))
+    until(lambda: find(api, job)["attempts"] == 2, "the worker pops it again", PATIENCE, 0.1)
+    proxy.heal()
+    late.answer()
+    run.error()
+    run.reraise()
+    player.next().passes(step("convert"))
+    assert longer_lease(proxy)
 
-    draw, runs, lease = random.Random(seed), [], 1
-    workers, stall = draw.randint(2, 4), draw.uniform(1.2, 4)
-    settings = {"name": "jobs", "lease": lease, "max_attempts": workers + 1, "dead": "dead"}
-    for _ in range(workers):
-        db = get_driver(name, is_own=True).connect(endpoints=proxy.urls, token=token)
-        db.open("queue", **settings).start("queue.work", handle, blind=True, concurrency=1)
-    proxy.wait_for(has("/queue/pop"), workers)
-    expect(api.push("jobs", "x"), 200)
-    until(lambda: reading.items(api, "jobs") == (0, 0, 0), "the job has ended", PATIENCE, 0.1)
-    assert reading.counter(api, "effects") == 1 and len(runs) <= workers + 1
+
+def block_once(runs, queue, seconds, ask):
+    if ask.step:
+        runs[queue] += 1
+        ask.answer(block=seconds, calls=[{"op": "add", "key": queue, "amount": "1"}])
+    elif ask.error:
+        ask.answer(**{"raise": True})
+    else:
+        ask.answer(**{} if ask.results else {"do": [step("block")]})
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("name", ON_A_LOOP)
+@pytest.mark.parametrize(
+    "leases",
+    [
+        pytest.param((1, 1), marks=pytest.mark.timing),
+        pytest.param((11, 30), marks=pytest.mark.slow),
+    ],
+    ids=["short leases", "ordinary leases"],
+)
+def test_a_job_that_blocks_runs_at_most_once_more_than_it_has_workers(
+    get_driver, name, api, proxy, token, leases
+):
+    """The drawn situations run side by side, each with a queue and workers of its own."""
+    draw, runs, drawn = random.Random(seeds.draw()), collections.Counter(), {}
+    for queue in (f"jobs{number}" for number in range(6)):
+        workers, lease, stall = draw.randint(2, 4), draw.randint(*leases), draw.uniform(1.2, 4)
+        print(f"{queue}: {workers} workers, a lease of {lease} s, a stall of {stall:.2f} leases")
+        handle = functools.partial(block_once, runs, queue, stall * lease)
+        for _ in range(workers):
+            db = get_driver(name, is_own=True).connect(endpoints=proxy.urls, token=token)
+            jobs = queue_of(db, name=queue, lease=lease, max_attempts=workers + 1, dead="dead")
+            jobs.start("queue.work", handle, blind=True, concurrency=1)
+        drawn[queue] = workers
+
+    def has_all_workers():
+        pops = proxy.seen(has("/queue/pop"))
+        return len({request.json.get("consumer") for request in pops} - {None}) == sum(
+            drawn.values()
+        )
+
+    until(has_all_workers, "all workers wait for a job", PATIENCE, 0.1)
+    for queue in drawn:
+        expect(api.push(queue, "x"), 200)
+
+    def have_ended():
+        return all(reading.items(api, queue) == (0, 0, 0) for queue in drawn)
+
+    until(have_ended, "the jobs have ended", PATIENCE + 14 * max(leases), 0.5)
+    for queue, workers in drawn.items():
+        assert reading.counter(api, queue) == 1 and runs[queue] <= workers + 1, (queue, runs)
