@@ -129,6 +129,9 @@ func TestIgnoredSuspensionRunsNoStepAndCommitsNothing(t *testing.T) {
 		if _, byStep := insi.Step(ctx, job, "mail", countStep); bySleep != insi.ErrSuspended || byStep != bySleep {
 			t.Errorf("got the errors %v and %v", bySleep, byStep)
 		}
+		if ctx.Err() == nil {
+			t.Error("a loop that retries the sleep until its context ends would hold its worker")
+		}
 		return nil
 	})
 	want(t, failure(t, db), "")
