@@ -11,7 +11,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import NAMES, PATIENCE, also_green
+from .driver import PATIENCE, also_green
 from .proxy import drop_answer, has, reply, with_json
 from .runs import (
     Player,
@@ -32,7 +32,6 @@ from .test_jobs import EFFECT
 from .test_schedules import wait_logged
 from .test_steps import begin, signal
 
-CANCELLING = [name for name in NAMES if name != "js"]  # where an error ends a group of steps
 
 
 def end_lease(api, proxy):
@@ -226,7 +225,6 @@ def test_a_worker_that_stops_finishes_its_step_and_hands_the_job_on(db, api, dri
     assert Player(jobs).next().attempt == 1
 
 
-@pytest.mark.parametrize("name", CANCELLING)
 def test_a_step_that_the_stop_refuses_waits_for_the_running_ones(db, api, proxy):
     """An errgroup or a TaskGroup would cancel them at its error."""
     jobs, job = begin(db)
