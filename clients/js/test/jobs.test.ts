@@ -255,6 +255,25 @@ test("after a step has stalled, the next step has a longer lease", async () => {
   expect([conversions, Math.round(due / 100)]).toEqual([1, 20]);
 });
 
+test("a step that stalls and then fails gets a longer lease, in which it can use a try", async () => {
+  const [db, key, skip] = [client(), "stalled failure", skipper()];
+  const queue = db.queue(key, { lease: 600 });
+  const id = (await queue.push("x")) ?? "";
+  const stop = new AbortController();
+  let due = 0;
+  async function handler(job: Job): Promise<void> {
+    await job.step("convert", () => {
+      if (job.attempt > 1) return;
+      skip(1000);
+      throw new Error("a damaged file");
+    });
+    due = (await queue.item(id))?.due ?? 0;
+    stop.abort();
+  }
+  await queue.work(handler, { signal: stop.signal, onError: vi.fn(), retryDelay: () => 0 });
+  expect(Math.round(due / 100)).toBe(20);
+});
+
 test("an attempt fails once its commit has been refused for five minutes", async () => {
   const realNow = performance.now.bind(performance);
   let refusals = 0;

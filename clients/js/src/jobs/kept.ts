@@ -84,7 +84,9 @@ export class KeptRuns {
   /** A run that has something to pass on stays for one more pop, which may bring its job back. */
   async #forget(key: string, job: Job, calls: Tx | undefined): Promise<void> {
     let neededTtl = 0;
-    if (calls || job.leastLease || unrecorded.get(job)?.size) {
+    const steps = unrecorded.get(job);
+    // A step that stalls and fails leaves no work, but its error uses a try only within a lease.
+    if (calls || job.leastLease || steps?.size || (steps && job.lease.neededTtl)) {
       neededTtl = ttlAfter(job, true); // Later, the job's absence would count as part of the stall.
       await sleep(HOLD, this.popsEnded);
     }
