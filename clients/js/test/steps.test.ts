@@ -265,11 +265,73 @@ test("steps that begin side by side record a failure once, before their work", a
   expect(seen.map((steps) => steps?.[0])).toEqual(["#failed pay", "#failed pay"]);
 });
 
-test("a step that heeds job.stopping uses no try, and no attempt", async () => {
+test.for([undefined, 1])(
+  "an inner step with tries: %s may fail after its outer step has failed for good",
+  async (tries) => {
+    captureWarnings();
+    const { steps } = await workOnce(async (job) => {
+      const car = () => job.step("car", () => setImmediate().then(decline), { tries });
+      const trip = () => Promise.all([job.step("hotel", decline), job.step("drive", car)]);
+      await expect(job.step("trip", trip, { tries: 1 })).rejects.toThrow(StepFailed);
+      await job.sleep("nap", 600);
+    });
+    expect(steps).toEqual(["#failed trip", "#sleep nap"]);
+  },
+);
+
+test.for([
+  [1, true],
+  [2, false],
+] as const)(
+  "steps with tries: %d that are awaited one after the other do not end the process",
+  async ([tries, dies]) => {
+    captureWarnings();
+    const { isDead } = await workOnce(async (job) => {
+      const slow = job.step("flight", () => setTimeout(50).then(decline), { tries });
+      const quick = ["car", "hotel"].map((name) => job.step(name, decline, { tries }));
+      for (const step of [slow, ...quick]) await step;
+    });
+    expect(isDead).toBe(dies);
+  },
+);
+
+test.for([
+  ["has finished", "dead"],
+  ["has failed", "delayed"],
+  ["was refused after a neighbour's error", "delayed"],
+  ["was refused at a stop", "ready"],
+])("StepFailed is thrown again after an undo that %s", async ([undo, state]) => {
+  captureWarnings();
+  const { errors, item, isDead } = await workOnce(async (job, stop) => {
+    const pay = job.step("pay", decline, { tries: 1 });
+    const book = () => undo?.includes("neighbour") && setImmediate().then(decline);
+    await Promise.allSettled([pay, job.step("book", book, { tries: 2 })]);
+    if (state === "ready") stop();
+    await Promise.allSettled([job.step("undo", () => undo === "has failed" && decline())]);
+    await pay;
+  });
+  expect([isDead ? "dead" : item?.state, errors.length]).toEqual([state, +(state !== "ready")]);
+});
+
+test("a failure of an earlier run makes a dead letter too, if the handler lets it pass", async () => {
+  captureWarnings();
+  const { db, queue } = await pushed();
+  const pay = (job: Job) => job.step("pay", decline, { tries: 1 });
+  const job = (await queue.pop()) as Job;
+  await pay(job).catch(() => job.step("undo", () => 1));
+  await job.nack();
+  const stop = new AbortController();
+  await queue.work(pay, { signal: stop.signal, onError: () => stop.abort() });
+  expect((await db.queue(`${queue.name}.dead`).length()).ready).toBe(1);
+});
+
+test("an error at a stop uses no try and no attempt, since the stop may have caused it", async () => {
+  const warnings = captureWarnings();
   const { errors, item, steps } = await workOnce((job, stop) =>
-    job.step("pay", () => (stop(), setTimeout(60_000, 0, { signal: job.stopping })), { tries: 1 }),
+    job.step("pay", () => (stop(), decline()), { tries: 1 }),
   );
   expect([errors, item?.state, item?.attempts, steps]).toEqual([[], "ready", 0, undefined]);
+  expect(warnings()).toEqual([expect.stringContaining("declined")]);
 });
 
 test("a mistake in a signal by key does not pass for an ended job", async () => {
@@ -376,6 +438,16 @@ test.for(RETRIED)(
     expect(warnings()).toEqual([expect.stringContaining("retry loop")]);
   },
 );
+
+test("an endless retry loop around a step that cannot begin does not hold its worker", async () => {
+  captureWarnings();
+  const { item } = await workOnce(async (job, stop) => {
+    await job.step("pay", decline, { tries: 2 }).catch(stop);
+    for (let rounds = 0; rounds < 1000; rounds++) await job.step("ship", () => 1).catch(String);
+    throw new Error("the worker has waited for the loop");
+  });
+  expect(item?.error).toContain("declined");
+});
 
 test("a retry loop that gives up still reaches the end of its handler", async () => {
   const { item } = await workOnce(async (job) => {
