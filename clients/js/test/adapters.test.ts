@@ -76,7 +76,7 @@ describe("express-session", () => {
   test.each(["set", "touch"] as const)("%s ends a session whose cookie is over", async (call) => {
     const store = new SessionStore({ client: client(), prefix: "over/" });
     await store.set("id", data(1));
-    const over = { cookie: { originalMaxAge: null, expires: new Date(1) } };
+    const over = { visits: 1, cookie: { originalMaxAge: null, expires: new Date(1) } };
     await store[call]("id", over);
     expect(await store.client.cache.get("over/id")).toBeUndefined();
   });
