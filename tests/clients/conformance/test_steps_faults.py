@@ -33,7 +33,6 @@ from .test_schedules import wait_logged
 from .test_steps import begin, signal
 
 
-
 def end_lease(api, proxy):
     """Lets the lease of the last step's job end, without its worker's knowledge."""
     lease = {"key": "jobs", "id": proxy.seen(has("/queue/step"))[-1].json["do"][0]["id"]}
