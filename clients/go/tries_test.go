@@ -54,6 +54,19 @@ func TestInterruptedStepDoesNotFailForGood(t *testing.T) {
 	want(t, err != nil && !errors.Is(err, insi.ErrStepFailed), true)
 }
 
+func TestErrorAfterTheEndOfTheLeasePreventsTheAck(t *testing.T) {
+	t.Parallel()
+	_, job := popNew(t)
+	ctx := t.Context()
+	_, err := insi.StepWith(ctx, job, "pay", insi.StepOptions{Tries: 2}, func(*insi.Tx) (any, error) {
+		wantErr(t, job.Extend(ctx, time.Millisecond))
+		time.Sleep(time.Millisecond)
+		return nil, errDown
+	})
+	wantErr(t, err, errDown)
+	wantErr(t, job.Ack(ctx), errDown) // the cluster would still take it
+}
+
 func TestFailureMakesADeadLetterUnlessAStepThatWasNotCancelledHasAnotherError(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
