@@ -243,6 +243,11 @@ func TestLoopThatRetriesRefusedStepsEndsWithItsContext(t *testing.T) {
 			failStep(ctx, job, "charge "+rand.Text(), 0, errDown)
 			return failStep(ctx, job, "ship", 0, nil)
 		},
+		"busy": func(ctx context.Context, job *insi.Job, _ func()) error { // each wait has a new name
+			failStep(ctx, job, "ask "+rand.Text(), 2, errors.New("busy"))
+			_, err := job.Wait(ctx, "answer", time.Hour, nil)
+			return err
+		},
 		"": func(ctx context.Context, job *insi.Job, stop func()) error {
 			stop()
 			return failStep(ctx, job, "ship", 0, nil)
