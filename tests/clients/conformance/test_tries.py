@@ -12,13 +12,24 @@ from harness.wait import until
 from . import reading
 from .driver import NAMES, PATIENCE, PROGRAMS, also_green
 from .proxy import drop_answer, has
-from .runs import Player, find, sleep, step, steps_of, wait, wait_completed, wait_dead, wait_state
+from .runs import (
+    Player,
+    find,
+    is_suspension,
+    sleep,
+    step,
+    steps_of,
+    wait,
+    wait_completed,
+    wait_dead,
+    wait_state,
+)
 from .test_full import FULL
 from .test_job_features import queue_of
 from .test_jobs import EFFECT
 from .test_stalls import ON_A_LOOP
 from .test_steps import begin, signal
-from .test_steps_faults import take_away
+from .test_steps_faults import stop_during, take_away
 
 LINE = 'the "hotel" is down: é😀'
 OLD_DRIVERS = [f"1.2.0-{name}" for name in NAMES if name != "asyncio"]
@@ -133,6 +144,25 @@ def test_the_step_runs_again_unless_the_handler_has_continued(db, api):
     assert reading.counter(api, "effects") == 1
 
 
+@pytest.mark.parametrize("obstacle", ["its error", "a neighbour's error"])
+def test_a_failure_that_is_raised_again_makes_no_dead_letter_before_the_undo(db, api, obstacle):
+    jobs, job = begin(db, max_attempts=2)
+    player = Player(jobs)
+    run = player.next()
+    run.fail_for_good("book")
+    if obstacle == "its error":
+        run.fail_step("undo")
+    else:
+        run.fail_step("refund", 2)
+        run.refuses(step("undo"))
+    run.end(final="hopeless")
+    run = player.next()
+    run.has_failed(step("book", 1))
+    run.step("undo")
+    run.end(final="hopeless")
+    assert "hopeless" in wait_dead(api, job)["error"]
+
+
 # ---- attempts
 
 
@@ -235,6 +265,22 @@ def test_a_run_that_has_lost_its_lease_uses_no_try_and_undoes_nothing(db, api, p
     assert steps_of(find(api, job)) == ["first"]
 
 
+@pytest.mark.parametrize("error", ["fail", "final"])
+def test_a_stop_uses_no_try_and_makes_no_dead_letter(db, api, error):
+    """The stop may have caused an error. After StepFailed, it refuses the undo."""
+    jobs, job = begin(db)
+    work, run, (book,) = stop_during(jobs, [step("book", 1)], ["book"])
+    book.answer(**{error: "hopeless"})
+    if error == "final":
+        run.failure()
+        run.start(step("undo"))
+    assert is_suspension(run.outcome())
+    run.end(**{"final": "hopeless"} if error == "final" else {"raise": True})
+    work.result()
+    assert steps_of(item := find(api, job)) == ["#failed book"] * (error == "final")
+    assert (item["state"], item["attempts"]) == ("ready", 0)
+
+
 @pytest.mark.long
 def test_the_timeout_of_the_job_uses_no_try(db, api):
     player = Player(begin(db, max_attempts=2)[0], timeout=4, concurrency=4)
@@ -291,6 +337,38 @@ def test_a_failure_inside_a_step_does_not_wait_for_that_step(db, api):
     run.failure()
     run.end(result="without a hotel")  # this ends the function of the outer step
     assert run.results() == ["without a hotel"]
+
+
+def test_the_errors_inside_a_step_that_has_failed_do_not_prevent_the_undo(db, api):
+    """A library that cannot tell which step was inside the other needs a second run."""
+    player = Player(begin(db, max_attempts=2)[0])
+    run = player.next()
+    run.begin("trip", tries=1)[0].answer(do=[step("hotel"), step("car")])
+    hotel, car = run.functions("hotel", "car")
+    hotel.answer(fail="booked out")
+    run.error()
+    run.reraise()  # this ends the function of the outer step
+    db("set", key="meanwhile", value="1")  # the outer step usually fails first
+    car.answer(fail="booked out")
+    run.failure()
+    run.start(step("undo"))
+    if run.next().error:
+        run.reraise()
+        run = player.next()
+        run.has_failed(step("trip", 1))
+        run.begin("undo")
+
+
+def test_a_failure_stays_if_the_error_of_another_step_refuses_the_undo(db, api):
+    """A library may not know that this step was inside the one that has failed for good."""
+    jobs, job = begin(db)
+    run = Player(jobs).next()
+    run.start(step("trip", 1), step("hotel"), settle=True)
+    for function in run.functions("trip", "hotel"):
+        function.answer(fail="booked out")
+    run.outcome()
+    assert "hotel" in run.refuses(step("undo"))
+    assert steps_of(find(api, job)) == ["#failed trip"]
 
 
 # ---- space and outages
