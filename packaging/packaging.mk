@@ -33,7 +33,7 @@ install: all
 	for name in $(BUILT_IN); do \
 	    install -m 0644 $(BUILD)/$$name/source/copyright $(DOC)/$$name-copyright || exit; done
 	install -m 0644 monitoring/* $(DOC)/monitoring
-	sed -i 's|file:///usr/|file://$(PREFIX)/|' $(DOC)/monitoring/alerts.yml
+	sed -i 's|file:///usr/|file://$(PREFIX)/|' $(DOC)/monitoring/*.yml
 	for unit in $(SERVICES); do \
 	    sed 's|@BIN@|$(PREFIX)/bin|' packaging/$$unit >$(IN)/lib/systemd/system/$$unit || exit; done
 	packaging/man.sh $(BUILD)/insid 8 $(PREFIX)/share/doc/insi/docs/ >$(IN)/share/man/man8/insid.8

@@ -14,13 +14,14 @@ from harness.cluster import Cluster
 from harness.leading import lead
 from harness.manual import Manual, blocks, chapters
 
-ALERTS = Path(binaries.SOURCE, "monitoring/alerts.yml")
+RULES = sorted(Path(binaries.SOURCE, "monitoring").glob("*.yml"))
 RUNBOOK = "docs/operations/runbook.md"
 
 # A section, its blocks of commands, and something that they print on a healthy cluster.
 STEPS = [
     ("A node is down", [0, 1], "event="),
     ("No leader", [0, 1], "RESTARTS"),
+    ("Prometheus sees no node", [0], "ready"),
     ("Requests fail", [0], 'route="/set",status="507"'),
     ("A process keeps restarting", [0, 1], "RESTARTS"),
     ("Frequent elections", [0], "role_changed"),
@@ -41,9 +42,10 @@ STEPS = [
 ]
 
 
-def links(rules: str) -> dict[str, str]:
-    (group,) = yaml.safe_load(rules)["groups"]
-    return {rule["alert"]: rule["annotations"]["runbook_url"] for rule in group["rules"]}
+def links(files: list[Path]) -> dict[str, str]:
+    groups = [group for path in files for group in yaml.safe_load(path.read_text())["groups"]]
+    rules = [rule for group in groups for rule in group["rules"]]
+    return {rule["alert"]: rule["annotations"]["runbook_url"] for rule in rules}
 
 
 def sections() -> dict[str, str]:
@@ -74,7 +76,7 @@ def test_the_first_page_leads_to_each_section() -> None:
 def test_each_alert_links_to_a_section_with_its_name_and_steps() -> None:
     index, texts = rows(), sections()
     overview = Path(binaries.SOURCE, "docs/operations/monitoring.md").read_text()
-    for alert, url in links(ALERTS.read_text()).items():
+    for alert, url in links(RULES).items():
         page, anchor = url.split("#")
         assert page == f"file:///usr/share/doc/insi/{RUNBOOK}"
         link, symptoms = index[anchor]
@@ -88,7 +90,7 @@ def test_an_operator_points_the_links_to_another_copy(tmp_path: Path) -> None:
     [lines] = blocks("Linking alerts to the runbook", "operations/monitoring.md")
     script = "\n".join(lines).replace("/usr/share/doc/insi", binaries.SOURCE)
     subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)
-    for url in links((tmp_path / "insi-alerts.yml").read_text()).values():
+    for url in links([tmp_path / f"insi-{path.name}" for path in RULES]).values():
         assert re.fullmatch(r"https://docs\.example\.org/\S+/runbook\.html#[a-z-]+", url)
 
 

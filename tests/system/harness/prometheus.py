@@ -11,6 +11,7 @@ from . import binaries
 from .wait import until
 
 ALERTS = os.path.join(binaries.SOURCE, "monitoring/alerts.yml")
+UNMONITORED = os.path.join(binaries.SOURCE, "monitoring/unmonitored.yml")
 
 
 def is_installed():

@@ -92,7 +92,7 @@ def test_a_node_is_founded_anew_by_insi(machine):
 
 @pytest.mark.gate
 def test_the_installed_alerts_link_to_the_installed_runbook(machine):
-    alerts = machine.read("/usr/local/share/doc/insi/monitoring/alerts.yml")
+    alerts = machine.run("cd /usr/local/share/doc/insi/monitoring; cat alerts.yml unmonitored.yml")
     (runbook,) = set(re.findall(r"runbook_url: file://(.*)#", alerts))
     assert machine.read(runbook).startswith("# Runbook")
 

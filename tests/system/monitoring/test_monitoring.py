@@ -11,7 +11,7 @@ from harness import batches, binaries, prometheus, quotas
 from harness.archives import Archive
 from harness.certificates import Authority
 from harness.client import expect
-from harness.prometheus import ALERTS, promtool
+from harness.prometheus import ALERTS, UNMONITORED, promtool
 
 DASHBOARD = os.path.join(binaries.SOURCE, "monitoring/dashboard.json")
 INTERVAL = "10s"  # what Grafana puts in place of $__rate_interval
@@ -38,7 +38,7 @@ def queries():
 @pytest.mark.parametrize(
     "command",
     [
-        ("check", "rules", ALERTS),
+        ("check", "rules", ALERTS, UNMONITORED),
         ("test", "rules", "tests/monitoring/alerts_test.yml"),
         ("test", "rules", "tests/monitoring/backups_test.yml"),
         ("test", "rules", "tests/monitoring/clusters_test.yml"),
@@ -47,8 +47,10 @@ def queries():
             ("test", "rules", "tests/monitoring/queues_test.yml"), marks=pytest.mark.extra
         ),
         ("test", "rules", "tests/monitoring/rates_test.yml"),
+        ("test", "rules", "tests/monitoring/certificates_test.yml"),
+        ("test", "rules", "tests/monitoring/unmonitored_test.yml"),
     ],
-    ids=["syntax", "alerts", "backups", "clusters", "damage", "queues", "rates"],
+    ids=lambda command: "syntax" if command[0] == "check" else re.split("[/_]", command[2])[2],
 )
 def test_rules(command):
     promtool(*command)
@@ -77,8 +79,8 @@ def test_each_case_fires_once_for_each_cluster(name, tmp_path):
 
 
 def test_no_expression_combines_the_series_of_two_clusters():
-    [group] = yaml.safe_load(read(ALERTS))["groups"]
-    for query in [rule["expr"] for rule in group["rules"]] + queries():
+    groups = [yaml.safe_load(read(path))["groups"][0] for path in (ALERTS, UNMONITORED)]
+    for query in [rule["expr"] for group in groups for rule in group["rules"]] + queries():
         assert not re.search(r"\b(sum|min|max|avg|count|topk|bottomk)\s*\(", query), query
         for labels in re.findall(r"\b(?:by|on)\s*\(([^)]*)\)", query):
             assert {"job", *CLUSTER_LABELS} <= set(labels.split(", ")), query

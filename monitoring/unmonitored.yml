@@ -1,0 +1,1 @@
+../packaging/helm/insi/files/unmonitored.yml
