@@ -151,15 +151,21 @@ def test_the_memory_volume_has_space_for_an_automatic_max_memory(limit, size):
 
 
 def test_the_alerts_are_those_of_monitoring():
-    alerts = yaml.safe_load(Path(binaries.SOURCE, "monitoring/alerts.yml").read_text())
-    assert Manifests(**EVERYTHING).one("PrometheusRule")["spec"] == alerts
+    alerts, unmonitored = (
+        yaml.safe_load(Path(binaries.SOURCE, "monitoring", name).read_text())["groups"]
+        for name in ("alerts.yml", "unmonitored.yml")
+    )
+    assert Manifests(**EVERYTHING).one("PrometheusRule")["spec"] == {"groups": alerts + unmonitored}
+    without_scrapes = Manifests(metrics={"prometheusRule": {"enabled": True}})
+    assert without_scrapes.one("PrometheusRule")["spec"] == {"groups": alerts}
 
 
 def test_the_alerts_link_to_the_operators_copy_of_the_runbook():
     url = "https://docs.example.org/insi/operations/runbook.html"
-    manifests = Manifests(metrics={"prometheusRule": {"enabled": True, "runbookUrl": url}})
-    (group,) = manifests.one("PrometheusRule")["spec"]["groups"]
-    assert all(rule["annotations"]["runbook_url"].startswith(f"{url}#") for rule in group["rules"])
+    metrics = EVERYTHING["metrics"] | {"prometheusRule": {"enabled": True, "runbookUrl": url}}
+    alerts, unmonitored = Manifests(metrics=metrics).one("PrometheusRule")["spec"]["groups"]
+    for rule in alerts["rules"] + unmonitored["rules"]:
+        assert rule["annotations"]["runbook_url"].startswith(f"{url}#")
 
 
 def test_selectors_take_the_pods_of_nodes_and_not_of_jobs():

@@ -10,5 +10,11 @@ metadata:
 spec:
   {{- $installed := "file:///usr/share/doc/insi/docs/operations/runbook.md" }}
   {{- $runbook := .Values.metrics.prometheusRule.runbookUrl | default $installed }}
-  {{- .Files.Get "files/alerts.yml" | replace $installed $runbook | nindent 2 }}
+  {{- $groups := (.Files.Get "files/alerts.yml" | fromYaml).groups }}
+  {{- /* Only the chart's own scrapes are known to have the job's name that this alert needs. */}}
+  {{- if (.Values.metrics.serviceMonitor).enabled }}
+  {{- $groups = concat $groups (.Files.Get "files/unmonitored.yml" | fromYaml).groups }}
+  {{- end }}
+  groups:
+    {{- toYaml $groups | replace $installed $runbook | nindent 4 }}
 {{- end }}
