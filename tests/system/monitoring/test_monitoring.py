@@ -48,6 +48,7 @@ def queries():
         ),
         ("test", "rules", "tests/monitoring/rates_test.yml"),
         ("test", "rules", "tests/monitoring/certificates_test.yml"),
+        ("test", "rules", "tests/monitoring/lags_test.yml"),
         ("test", "rules", "tests/monitoring/unmonitored_test.yml"),
     ],
     ids=lambda command: "syntax" if command[0] == "check" else re.split("[/_]", command[2])[2],
