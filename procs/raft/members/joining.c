@@ -44,6 +44,17 @@ bool joining_list_absent(const struct joining *joining, char out[MISSING_LIST_BY
                               is_due ? now_ns - JOINING_SILENCE_NS : 0);
 }
 
+/* Missing nodes may run, and only DNS be down. But a stopped container has no name either, so the
+ * usual advice stays. */
+static void joining_blame_dns(const struct joining *joining, char text[MISSING_TEXT_BYTES])
+{
+    const char *address = peers_unresolved_address(joining->options.peers);
+    const size_t len = strlen(text);
+    if (address)
+        snprintf(text + len, MISSING_TEXT_BYTES - len,
+                 ". This node cannot resolve the host name of %s, so check DNS first", address);
+}
+
 /* absent: NULL if there is a majority. */
 static void joining_log_minority(struct joining *joining, const char *absent)
 {
@@ -62,6 +73,7 @@ static void joining_log_minority(struct joining *joining, const char *absent)
         return;
     missing_describe_members(text, joining->options.node, absent, joining->minority.since_ms,
                              peers_are_refused(joining->options.peers));
+    joining_blame_dns(joining, text);
     LOG_WARN("majority_lost", LOG_STR("reason", text));
 }
 
@@ -256,6 +268,7 @@ static void joining_log_missing(struct joining *joining)
     joining->logged_ns = now_ns;
     joining->logged_missing = missing;
     missing_describe(text, joining->options.config, missing);
+    joining_blame_dns(joining, text);
     LOG_WARN("founding_waits", LOG_STR("reason", text));
 }
 
