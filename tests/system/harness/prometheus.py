@@ -27,9 +27,12 @@ def promtool(*command):
 
 class Prometheus:
     """A context manager. targets: the "host:port" of nodes' adminBinding. They are scraped once for
-    each of `clusters`, with that value of the label "cluster"."""
+    each of `clusters`, with that value of the label "cluster". alertmanager: its "host:port".
+    disk: a Disk for the samples. flags: more of them."""
 
-    def __init__(self, folder, port, targets, rules, clusters=("",)):
+    def __init__(
+        self, folder, port, targets, rules, clusters=("",), *, alertmanager=None, disk=None, flags=()
+    ):
         groups = [{"targets": targets, "labels": {"cluster": name}} for name in clusters]
         self.url = f"http://127.0.0.1:{port}"
         config = {
@@ -37,14 +40,20 @@ class Prometheus:
             "rule_files": [rules],
             "scrape_configs": [{"job_name": "insi", "static_configs": groups}],
         }
+        if alertmanager:
+            config["alerting"] = {
+                "alertmanagers": [{"static_configs": [{"targets": [alertmanager]}]}]
+            }
         path = folder / "prometheus.yml"
         path.write_text(json.dumps(config))  # JSON is YAML
         self.log = open(folder / "prometheus.log", "wb")
         self.process = subprocess.Popen(
             [
+                *(disk.enter if disk else []),
                 "prometheus",
+                *flags,
                 f"--config.file={path}",
-                f"--storage.tsdb.path={folder / 'data'}",
+                f"--storage.tsdb.path={disk.folder if disk else folder / 'data'}",
                 f"--web.listen-address=127.0.0.1:{port}",
             ],
             stdin=subprocess.DEVNULL,
@@ -64,6 +73,11 @@ class Prometheus:
             raise AssertionError(f"{expression}: {error.read().decode()}") from None
         except OSError:
             return None
+
+    def alerts(self):
+        """The names of those that are pending or firing."""
+        with urllib.request.urlopen(f"{self.url}/api/v1/alerts", timeout=10) as answer:
+            return [alert["labels"]["alertname"] for alert in json.load(answer)["data"]["alerts"]]
 
     def wait(self, expression, timeout=60):
         """Until there are samples."""

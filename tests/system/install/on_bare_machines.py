@@ -17,7 +17,7 @@ from harness.wait import until
 
 PAGE = "operations/production.md"
 NODES = ["db0", "db1", "db2"]
-ADDRESSES = {name: f"10.0.0.{n}" for n, name in enumerate([*NODES, "db3", "ops", "desk"], 1)}
+ADDRESSES = {name: f"10.0.0.{n}" for n, name in enumerate([*NODES, "db3", "ops", "mon", "desk"], 1)}
 SYSTEMCTL = r"""#!/bin/sh
 mkdir -p /run/prometheus # its init script forgets that at a restart
 [ "$*" != 'enable --now insi' ] || { update-rc.d insi enable && exec /etc/init.d/insi start; }
@@ -186,10 +186,12 @@ def set_up_the_rest(site):
     site.paste("ops", push)
     assert "--before" in site.paste("ops", *blocks("Copy it off-site", "operations/archive.md"))
 
-    ((*load, query),) = blocks("Turn on the alerts", PAGE)
-    site.paste("ops", load)
-    site.paste_until("ops", [query], lambda printed: printed.count("=> 1 ") == 3)
-    assert "InsiNodeDown" in site.run("ops", "curl -s http://localhost:9090/api/v1/rules")
+    copy, install, (*load, query) = blocks("Turn on the alerts", PAGE)
+    site.paste("desk", copy)
+    site.paste("mon", install + load)
+    site.paste_until("mon", [query], lambda printed: printed.count("=> 1 ") == 3)
+    rules = site.run("mon", "curl -s http://localhost:9090/api/v1/rules")
+    assert "InsiNodeDown" in rules and "InsiUnmonitored" in rules
 
 
 def renew_the_certificates(site, wait_progress):
