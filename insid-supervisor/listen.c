@@ -71,8 +71,9 @@ int listen_open(const struct config_address *binding, const char *key, int *fds,
             error = E_IO;
     }
     if (error != 0) {
-        fprintf(stderr, "insid: %s: cannot listen on %s:%s: %s\n", key, binding->host, port,
-                strerror(errno));
+        fprintf(stderr, "insid: %s: cannot listen on %s:%s: %s%s\n", key, binding->host, port,
+                strerror(errno),
+                errno == EADDRNOTAVAIL ? "; write an address of this machine there" : "");
         listen_close(fds, count);
     }
     freeaddrinfo(found);

@@ -102,7 +102,7 @@ static const char options_help[] =
     "                                          root-prefix into FOLDER, unless they exist\n"
     "  insid --check-config [--as NODE] [--config FILE]\n"
     "                                          check a configuration and list its errors;\n"
-    "                                          with --as, also apply its checkHost here\n"
+    "                                          with --as, also check its addresses here\n"
     "  insid --as NODE --found [--config FILE] run one node, which founds a new cluster\n"
     "                                          without waiting for all nodes of FILE,\n"
     "                                          unless a node that answers has data\n"

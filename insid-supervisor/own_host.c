@@ -4,6 +4,7 @@
 
 #include <netdb.h>
 #include <stdio.h>
+#include <strings.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -34,11 +35,12 @@ static const char *own_host_verify(const char *host)
     return is_here ? NULL : "that is not this machine";
 }
 
-static const struct config_node *own_host_find_node(const struct config *config)
+/* Skips the host that has just failed, whose record may have arrived since. */
+static const struct config_node *own_host_find_node(const struct config *config, const char *failed)
 {
     for (unsigned i = 0; i < config->node_count; i++) {
         const char *host = config->nodes[i].raft_address.host;
-        if (!config_is_any_host(host) && !own_host_verify(host))
+        if (strcasecmp(host, failed) != 0 && !config_is_any_host(host) && !own_host_verify(host))
             return &config->nodes[i];
     }
     return NULL;
@@ -53,7 +55,7 @@ int own_host_check(const struct config *config, const char *id, const char *conf
     const char *reason = own_host_verify(host);
     if (!reason)
         return 0;
-    const struct config_node *here = own_host_find_node(config);
+    const struct config_node *here = own_host_find_node(config, host);
     fprintf(stderr, "insid: %s: %s belongs on %s, but ", config_name, id, host);
     if (here)
         fprintf(stderr, "this machine is %s; give it the folder of that host, which runs %s\n",
@@ -61,7 +63,27 @@ int own_host_check(const struct config *config, const char *id, const char *conf
     else
         fprintf(stderr,
                 "%s; give this machine its own folder, or correct DNS. If it is behind NAT, set "
-                "checkHost: false\n",
+                "checkHost: false, bind the node to 0.0.0.0, and name its outer address only in "
+                "raftAddress and httpAddress\n",
                 reason);
-    return E_INVALID;
+    return here ? E_USAGE : E_NOT_FOUND;
+}
+
+static void own_host_warn_of_binding(const struct config_node *node, const char *key,
+                                     const char *host, const char *config_name)
+{
+    const char *reason = host && !config_is_any_host(host) ? own_host_verify(host) : NULL;
+    if (reason)
+        fprintf(stderr,
+                "insid: %s: warning: %s cannot listen here: its %s has %s, but %s; write an "
+                "address of this machine there\n",
+                config_name, node->id, key, host, reason);
+}
+
+void own_host_warn_of_bindings(const struct config *config, const char *id, const char *config_name)
+{
+    const struct config_node *node = config_find_node(config, id);
+    own_host_warn_of_binding(node, "raftBinding", node->raft.host, config_name);
+    own_host_warn_of_binding(node, "httpBinding", node->http.host, config_name);
+    own_host_warn_of_binding(node, "adminBinding", node->admin.host, config_name);
 }

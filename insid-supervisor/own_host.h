@@ -9,8 +9,13 @@
 
 #include "base/config/config.h"
 
-/* Returns E_INVALID after printing the error, if the host of the node's raftAddress does not
- * resolve to an address of this machine. It may wait for DNS. id must be a node of the file. */
+/* Prints an error if the host of the node's raftAddress does not resolve to an address of this
+ * machine. It then returns E_USAGE if this is another node's host, and otherwise E_NOT_FOUND: DNS
+ * may still change. It may wait for DNS. id must be a node of the file. */
 int own_host_check(const struct config *config, const char *id, const char *config_name);
+
+/* Prints a warning for each binding of the node that is not an address of this machine. */
+void own_host_warn_of_bindings(const struct config *config, const char *id,
+                               const char *config_name);
 
 #endif

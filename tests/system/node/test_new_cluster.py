@@ -417,14 +417,27 @@ def test_a_new_node_starts_only_on_its_own_host():
     path = "prod/240.0.0.1/cluster.yaml"
     edit(path, "/etc/insi", "prod/240.0.0.1")
     edit(path, "/var/lib/insi", "data")
-    edit(path, '"localhost', '"240.0.0.2')
-    assert "that is not this machine" in insid("--as", "node0", "--config", path, status=2)
+    assert wrong in insid("--as", "node0", "--config", path, status=2)
+    edit(path, '"localhost', '"240.0.0.2')  # DNS may still change, so the service tries again
+    assert "that is not this machine" in insid("--as", "node0", "--config", path, status=1)
+    assert "that is not this machine" in check("240.0.0.1", "--as", "node0", status=2)
     assert not Path("data").exists()
 
     Path("data/node0/log").mkdir(parents=True)
-    assert check("240.0.0.1", "--as", "node0") == ""
+    assert "belongs on" not in check("240.0.0.1", "--as", "node0")
     edit(path, "checkHost: true", "checkHost: false")
-    assert check("240.0.0.1", "--as", "node2") == ""
+    assert "belongs on" not in check("240.0.0.1", "--as", "node2")
+
+
+def test_the_check_of_a_node_warns_of_each_binding_that_this_machine_lacks():
+    def lacking(host, node):
+        return re.findall(r"warning: .* its (\w+) has", check(host, "--as", node))
+
+    admins = "240.0.1.1,240.0.1.2,240.0.1.3"
+    create(["localhost", "240.0.0.2", "240.0.0.3"], "--admin-hosts", admins)
+    assert lacking("localhost", "node0") == ["adminBinding"] and check("localhost") == ""
+    edit("prod/localhost/cluster.yaml", "checkHost: true", "checkHost: false")
+    assert lacking("localhost", "node2") == ["raftBinding", "httpBinding", "adminBinding"]
 
 
 def test_nodes_on_one_machine_may_not_share_a_port_for_metrics():
