@@ -218,6 +218,74 @@ def test_the_tarball_takes_a_folder_and_refuses_that_of_another_host(prepared):
     assert prepared.run(f"{setup} && ls /var/lib/insi") == "node1\n"
 
 
+def open_to_others(machine):
+    find = "runuser -u nobody -- find -L /etc/insi/ -type f -readable -printf '%P\\n'"
+    return set(machine.try_run(find).stdout.splitlines())
+
+
+# A folder from Git, with what operators leave in it.
+LITTER = """cd prod/db1 && cp ../ca.key . && cp cluster.yaml cluster.yaml~ && mkdir tls .git &&
+    cp server.key 'tls/peer key' && cat server.crt server.key >tls/both.pem && cp ca.crt tls/ca &&
+    echo token | tee rclone.conf root-token .git/packed >/dev/null && echo KEY=secret >>node.env &&
+    ln -s tls/both.pem link.crt && chmod -R a+rwX . && cd /"""
+PUBLIC = {"ca.crt", "server.crt", "tls/ca"}
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("install", ["dpkg -i insi_*.deb", "/opt/insi/libexec/insi/setup"])
+def test_other_users_lose_their_rights_to_the_secrets(prepared, install):
+    printed = prepared.run(f"{LITTER} && mv prod/db1 /etc/insi && {install}")
+    assert "node1 was not started" in printed and "/etc/insi/ca.key was open" in printed
+    assert open_to_others(prepared) == PUBLIC
+    assert prepared.run("find /etc/insi ! -user insi -o ! -type l -perm -o=w") == ""
+    assert "open to all" not in prepared.run(install)
+
+
+@pytest.mark.timeout(600)
+def test_the_archiver_s_secrets_are_closed_too(prepared):
+    prepared.run("mv prod/archiver /etc/insi && cd /etc/insi && echo >rclone.conf && chmod a+r *")
+    assert "no node runs here" in prepared.run("/opt/insi/libexec/insi/setup")
+    assert open_to_others(prepared) == {"ca.crt"}
+
+
+@pytest.mark.timeout(600)
+def test_an_upgrade_closes_the_files_of_insi_and_warns_of_those_of_others(prepared):
+    prepared.run("mv prod/db1 /etc/insi && dpkg -i insi_*.deb && chmod a+r /etc/insi/*")
+    prepared.run("install -m 644 /etc/insi/server.key /srv && ln -sf /srv/server.key /etc/insi")
+    printed = prepared.run("dpkg -i new.deb && pgrep -x insid")
+    assert "warning: /etc/insi/server.key is open to all users" in printed
+    assert open_to_others(prepared) == {"ca.crt", "server.crt", "node.env", "server.key"}
+    assert prepared.run("stat -c '%U %a' /srv/server.key") == "root 644\n"
+
+
+@pytest.mark.timeout(600)
+def test_a_configuration_without_secrets_stays_public(prepared):
+    prepared.run("mv prod/db1 /etc/insi && /opt/insi/bin/insid --new-secrets /etc/insi")
+    text = prepared.read(CONFIG)
+    text = re.sub("instanceSecret: .*", "instanceSecretFile: /etc/insi/instance-secret", text)
+    prepared.write(CONFIG, re.sub("rootPrefix: .*", 'rootPrefix: "${HOME}"', text))
+    prepared.run("chmod a+r /etc/insi/* && dpkg -i insi_*.deb")
+    assert open_to_others(prepared) == {"ca.crt", "server.crt", "node.env", "cluster.yaml"}
+
+
+@pytest.mark.timeout(600)
+def test_the_init_script_reads_node_env_as_systemd_does_but_keeps_a_node_that_has_run(prepared):
+    prepared.run("mv prod/db1 /etc/insi && echo 'NODE=node1 # db1' >/etc/insi/node.env")
+    assert "reads NODE as 'node1 # db1'" in prepared.run("dpkg -i insi_*.deb")
+    assert "has no node 'node1 # db1'" in prepared.try_run("service insi start").stderr
+    prepared.write("/etc/insi/node.env", ' NODE = "node1"\r\n')
+    assert prepared.run("service insi start 2>/dev/null && ls /var/lib/insi") == "node1\n"
+
+    for text in "NODE=node1;\n", "NODE=node1\n NODE=node2\n":  # node1 for release 1.2.0
+        prepared.write("/etc/insi/node.env", text)
+        assert "node1 has run here" in prepared.run("service insi restart")
+
+    # Its shell runs the other file.
+    prepared.write("/etc/default/insi", "export NODE=node2 # db2\n")
+    for command in "service insi start", "/usr/libexec/insi/setup --prepared":
+        assert "node2 belongs on db2" in prepared.try_run(command).stderr
+
+
 def test_a_service_is_made_from_the_sources_and_uninstalled(machine):
     make("install", f"DESTDIR={machine.root}")
     assert not re.search("^/etc", machine.run(OURS), re.M)  # `make service` continues:
