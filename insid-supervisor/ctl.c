@@ -116,6 +116,21 @@ static void ctl_print(FILE *out, const char *text, size_t len)
         putc(text[i] == '\n' || !iscntrl((unsigned char)text[i]) ? text[i] : '?', out);
 }
 
+static int ctl_print_success(struct slice text)
+{
+    while (text.len > 0) {
+        const char *begin = text.data, *end = memchr(begin, '\n', text.len);
+        const struct slice line = slice_cut(&text, end ? (size_t)(end - begin) + 1 : text.len);
+        const bool is_warning = slice_begins_with(line, slice_text(CTL_WARNING));
+        if (is_warning) {
+            fflush(stdout); /* keeps the order in a shared pipe */
+            fputs("insid: ", stderr);
+        }
+        ctl_print(is_warning ? stderr : stdout, line.data, line.len);
+    }
+    return fflush(stdout) == 0 && !ferror(stdout) ? 0 : E_IO;
+}
+
 /* Waits without a timeout, because a worker may need long to start. */
 static int ctl_print_answer(int fd, bool until_end)
 {
@@ -127,10 +142,8 @@ static int ctl_print_answer(int fd, bool until_end)
     }
     while (until_end && ctl_receive(fd, &rest, 1) > 0)
         ;
-    if (text[0] == '+') {
-        ctl_print(stdout, text + 1, (size_t)got - 1);
-        return fflush(stdout) == 0 ? 0 : E_IO;
-    }
+    if (text[0] == '+')
+        return ctl_print_success(slice_of(text + 1, (size_t)got - 1));
     fputs("insid: ", stderr);
     ctl_print(stderr, text + 1, (size_t)got - 1);
     fputs("\n", stderr);

@@ -4,6 +4,9 @@
 
 #include "base/config/config.h"
 
+/* A line of a successful answer that begins with this goes to stderr, since scripts read stdout. */
+#define CTL_WARNING "warning: "
+
 struct ctl_request {
     const struct config *config;
     const char *config_name; /* for messages */

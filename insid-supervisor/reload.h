@@ -12,8 +12,8 @@ const char *reload_forbids(const struct config *old, const struct config *fresh,
 
 /* Reads the file again. Returns 0 if the new text and log level are in use; workers that start
  * later use them too. After logging the error, returns E_INVALID or E_IO, and nothing has
- * changed. Unless it is NULL, errors gets a line for each error. After a success, it may get a
- * note for the operator instead. */
+ * changed. Unless it is NULL, errors gets a line for each error. After a success, it may get notes
+ * and warnings for the operator instead. */
 int reload_file(struct config_file *file, const char *node, struct buf *errors);
 
 #endif

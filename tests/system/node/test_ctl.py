@@ -238,6 +238,23 @@ def test_a_reload_is_answered_when_it_is_done_or_refused(cluster, node):
     cluster.allow("event=config_reload_refused")
 
 
+def test_a_reload_warns_of_a_doubtful_certificate_and_still_succeeds(make_cluster, tmp_path):
+    authority = Authority(str(tmp_path / "ca"))
+    cluster = make_cluster(1, tls=authority.sign()).start()
+    assert ctl(cluster, "reload").stderr == ""
+    strange = Authority(str(tmp_path / "other"), "another CA").sign()
+    for files, warning in (
+        (authority.sign("old", days=-1), "tls.cert has expired"),
+        (strange | {"ca": authority.path("ca.crt")}, "tls.ca did not sign tls.cert"),
+    ):
+        cluster.rewrite(tls=files)
+        run = ctl(cluster, "reload")
+        assert (run.returncode, run.stdout) == (0, "configuration reloaded\n")
+        assert re.fullmatch(f"insid: warning: {warning} .*\n", run.stderr)
+    cluster.rewrite(tls=strange)
+    assert ctl(cluster, "reload").stderr == ""
+
+
 def test_a_certificate_that_expires_soon_is_told_until_it_is_renewed(make_cluster, tmp_path):
     authority = Authority(str(tmp_path / "ca"), days=200)
     cluster = make_cluster(1, tls=authority.sign(days=100))
