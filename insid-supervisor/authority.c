@@ -149,7 +149,7 @@ static void authority_add_name(GENERAL_NAMES *names, const struct host_item *hos
 }
 
 char *authority_sign(const struct authority *authority, EVP_PKEY *key, const struct host_item *host,
-                     const struct host_list *names)
+                     const struct host_list *names, const char *chain)
 {
     X509 *certificate = authority_begin("INSI node", key, AUTHORITY_NODE_DAYS);
     GENERAL_NAMES *all = GENERAL_NAMES_new();
@@ -167,9 +167,11 @@ char *authority_sign(const struct authority *authority, EVP_PKEY *key, const str
     authority_extend(certificate, issuer, NID_key_usage, "critical,digitalSignature");
     authority_extend(certificate, issuer, NID_ext_key_usage, "serverAuth,clientAuth");
     authority_finish(authority, certificate);
-    char *text = authority_print_certificate(certificate);
+    BIO *memory = BIO_new(BIO_s_mem());
+    CHECK(memory && PEM_write_bio_X509(memory, certificate) == 1);
+    CHECK(!chain || BIO_puts(memory, chain) > 0);
     X509_free(certificate);
-    return text;
+    return authority_take_text(memory);
 }
 
 /* ---- existing files ---- */
@@ -218,6 +220,37 @@ bool authority_is_in(const struct authority *authority, const char *path)
     }
     fclose(file);
     return is_in;
+}
+
+char *authority_read_chain(const struct authority *authority, const char *path)
+{
+    FILE *file = authority_open(path);
+    if (!file)
+        return NULL;
+    const X509 *own = authority->certificate;
+    BIO *memory = BIO_new(BIO_s_mem());
+    bool has_any = false, has_own = false;
+    CHECK(memory);
+    X509_free(PEM_read_X509(file, NULL, NULL, NULL));
+    for (X509 *found; (found = PEM_read_X509(file, NULL, NULL, NULL)); X509_free(found)) {
+        const bool is_own = X509_subject_name_cmp(found, own) == 0 &&
+                            X509_check_private_key(found, authority->key) == 1;
+        /* The CA may have been renewed since. A copy that another CA has signed stays as it is. */
+        const bool is_replaced = is_own && X509_issuer_name_cmp(found, own) == 0;
+        CHECK(PEM_write_bio_X509(memory, is_replaced ? own : found) == 1);
+        has_any = true;
+        has_own |= is_own;
+    }
+    fclose(file);
+    if (has_own)
+        return authority_take_text(memory);
+    if (has_any)
+        fprintf(stderr,
+                "insid: warning: %s loses the appended certificates of another CA; if clients need "
+                "an intermediate, append the new one\n",
+                path);
+    BIO_free(memory);
+    return NULL;
 }
 
 /* Returns false for a name that authority_sign does not write. */

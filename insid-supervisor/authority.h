@@ -22,10 +22,15 @@ void authority_new(struct authority *authority);
 int authority_load(struct authority *authority, const char *certificate_path, const char *key_path);
 void authority_fini(struct authority *authority);
 
-/* Returns a certificate of this key, for the host and the other names. It lasts a year, but never
- * longer than the CA, because InsiCertificateExpires does not see the CA's date. */
+/* Returns a certificate of this key, for the host and the other names, followed by chain, which may
+ * be NULL. It lasts a year, but never longer than the CA, because InsiCertificateExpires does not
+ * see the CA's date. */
 char *authority_sign(const struct authority *authority, EVP_PKEY *key, const struct host_item *host,
-                     const struct host_list *names);
+                     const struct host_list *names, const char *chain);
+
+/* Returns the certificates that follow the first one in this file, or NULL if there are none. Also
+ * returns NULL, after printing a warning, if they are the chain of another CA. */
+char *authority_read_chain(const struct authority *authority, const char *path);
 
 /* Whether this file of CA certificates, which must be readable, has the authority's. */
 bool authority_is_in(const struct authority *authority, const char *path);

@@ -1,13 +1,16 @@
 /* cluster_folder.c - see cluster_folder.h. */
 #include "insid-supervisor/cluster_folder.h"
 
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/stat.h>
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/os/path.h"
 
 static int cluster_folder_check_host(const struct host_item *host)
 {
@@ -69,7 +72,7 @@ void cluster_folder_add_host(struct staging *staging, const struct cluster_folde
 {
     char node[sizeof("NODE=\n") + LIMIT_NODE_ID_BYTES];
     EVP_PKEY *key = authority_new_key();
-    char *certificate = authority_sign(common->authority, key, host, common->names);
+    char *certificate = authority_sign(common->authority, key, host, common->names, common->chain);
     char *key_text = authority_print_key(key);
     snprintf(node, sizeof(node), "NODE=%s\n", id);
     staging_add(staging, host->text, CLUSTER_FOLDER_CONFIG, common->config, CLUSTER_FOLDER_PRIVATE);
@@ -82,20 +85,59 @@ void cluster_folder_add_host(struct staging *staging, const struct cluster_folde
     EVP_PKEY_free(key);
 }
 
-void cluster_folder_add_target(struct buf *out, const struct host_item *admin)
+/* Returns the file to which a path leads, as "name" or "subfolder/name" in the folder. Returns NULL
+ * if the file is elsewhere, or hidden, because staging cannot reach it there. */
+static char *cluster_folder_resolve(char real[static PATH_MAX], const char *folder,
+                                    const char *path)
+{
+    char top[PATH_MAX];
+    if (!realpath(folder, top) || !realpath(path, real))
+        return NULL;
+    const size_t len = strlen(top);
+    if (strncmp(real, top, len) != 0 || real[len] != '/' || strstr(real + len, "/."))
+        return NULL;
+    char *inside = real + len + 1;
+    return strchr(inside, '/') == strrchr(inside, '/') ? inside : NULL;
+}
+
+void cluster_folder_replace(struct staging *staging, const char *subfolder, const char *name,
+                            const char *text, mode_t mode)
+{
+    char folder[PATH_JOIN_BYTES], path[PATH_JOIN_BYTES], real[PATH_MAX];
+    struct stat info;
+    path_join(path, subfolder ? path_join(folder, staging->folder, subfolder) : staging->folder,
+              name);
+    const bool is_link = lstat(path, &info) == 0 && (S_ISLNK(info.st_mode) || info.st_nlink > 1);
+    char *shared = is_link && S_ISLNK(info.st_mode)
+                       ? cluster_folder_resolve(real, staging->folder, path)
+                       : NULL;
+    if (shared) {
+        subfolder = strchr(shared, '/') ? strsep(&shared, "/") : NULL;
+        name = shared;
+    } else if (is_link) {
+        fprintf(
+            stderr,
+            "insid: warning: %s is a link, and becomes a file of its own; the linked file keeps "
+            "its old text\n",
+            path);
+    }
+    staging_add(staging, subfolder, name, text, mode);
+}
+
+void cluster_folder_add_target(struct buf *out, const struct host_item *admin, unsigned port)
 {
     char address[CONFIG_ADDRESS_BYTES];
-    CHECK(config_print_address(address, sizeof(address), admin->text, CONFIG_ADMIN_PORT) == 0);
+    CHECK(config_print_address(address, sizeof(address), admin->text, port) == 0);
     CHECK(buf_printf(out, "          - \"%s\"\n", address) == 0);
 }
 
-void cluster_folder_note_admin(const struct config_machine *machine)
+void cluster_folder_note_admin(const struct config_machine *machine, unsigned port)
 {
     if (config_is_any_host(machine->admin_host))
         fprintf(stderr,
-                "insid: note: %s serves its metrics without a token on port %d of all its "
+                "insid: note: %s serves its metrics without a token on port %u of all its "
                 "addresses; guard that port with a firewall\n",
-                machine->host, CONFIG_ADMIN_PORT);
+                machine->host, port);
 }
 
 void cluster_folder_note_count(unsigned node_count)

@@ -42,18 +42,24 @@ struct cluster_folder_common {
     const struct authority *authority;
     const struct host_list *names;
     const char *config, *ca; /* the texts of cluster.yaml and ca.crt */
+    const char *chain;       /* follows the certificate in server.crt; may be NULL */
 };
 
 /* Stages the folder of a host, with a new key. */
 void cluster_folder_add_host(struct staging *staging, const struct cluster_folder_common *common,
                              const struct host_item *host, const char *id);
 
+/* Stages the new text of a file that exists; subfolder may be NULL. A symbolic link to another file
+ * of the folder stays, and that file gets the text. Any other link becomes a copy, with a warning. */
+void cluster_folder_replace(struct staging *staging, const char *subfolder, const char *name,
+                            const char *text, mode_t mode);
+
 /* The line of prometheus.yml that begins its list of nodes, and the line of one node. */
 #define CLUSTER_FOLDER_TARGETS "      - targets:\n"
-void cluster_folder_add_target(struct buf *out, const struct host_item *admin);
+void cluster_folder_add_target(struct buf *out, const struct host_item *admin, unsigned port);
 
 /* Prints what the operator should know about the port for metrics of a new node, if anything. */
-void cluster_folder_note_admin(const struct config_machine *machine);
+void cluster_folder_note_admin(const struct config_machine *machine, unsigned port);
 /* Warns if a cluster of this size survives no more failures than a smaller one. */
 void cluster_folder_note_count(unsigned node_count);
 

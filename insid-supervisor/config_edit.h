@@ -8,9 +8,14 @@
  * E_INVALID after printing the errors. name is the file's name in those. */
 int config_edit_parse(struct config *config, const char *text, const char *name);
 
-/* Returns the text with the machine's section after the last node; the caller frees it. Returns
- * NULL after printing the error, if the result would not be a valid configuration. */
-char *config_edit_add_node(const char *text, const char *name,
-                           const struct config_machine *machine);
+/* Returns the text with the machine's section after the last node; the caller frees it. Each address
+ * gets the port that all nodes of model have there, or else the default. Returns NULL after printing
+ * the error, if the result would not be a valid configuration. */
+char *config_edit_add_node(const char *text, const char *name, const struct config_machine *machine,
+                           const struct config *model);
+
+/* Warns of each address of the node that is unlike that of every node in model: in its port, or
+ * because it means all addresses of the machine. */
+void config_edit_note_unlike(const struct config_node *node, const struct config *model);
 
 #endif

@@ -47,12 +47,13 @@ static void new_cluster_add_prometheus(struct new_cluster *cluster)
                      "# Use this file as it is, or add its items to your own prometheus.yml.\n"
                      "rule_files:\n"
                      "  - /usr/share/doc/insi/monitoring/alerts.yml\n"
+                     "  - /usr/share/doc/insi/monitoring/unmonitored.yml\n"
                      "scrape_configs:\n"
                      "  - job_name: insi # the alerts and the dashboard expect this name\n"
                      "    scrape_interval: 15s\n"
                      "    static_configs:\n" CLUSTER_FOLDER_TARGETS) == 0);
     for (unsigned i = 0; i < admins->count; i++)
-        cluster_folder_add_target(&out, &admins->items[i]);
+        cluster_folder_add_target(&out, &admins->items[i], CONFIG_ADMIN_PORT);
     CHECK(buf_printf(&out, "        labels: {cluster: \"%s\"} # any name that no other one has\n",
                      cluster->machines[0].host) == 0);
     CHECK(buf_append_byte(&out, '\0') == 0);
@@ -99,7 +100,7 @@ static void new_cluster_print_steps(const struct new_cluster *cluster, const cha
                 "insid: note: nothing can monitor these nodes yet, because they serve metrics only "
                 "on the loopback; for that, create the folder again with --admin-hosts\n");
     for (unsigned i = 0; i < count; i++)
-        cluster_folder_note_admin(&cluster->machines[i]);
+        cluster_folder_note_admin(&cluster->machines[i], CONFIG_ADMIN_PORT);
 
     printf("%s: created, with a folder for each machine:\n\n", folder);
     for (unsigned i = 0; i < count; i++)

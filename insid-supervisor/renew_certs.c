@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "base/check.h"
 #include "base/error.h"
@@ -23,6 +24,7 @@ struct renew_certs {
     struct authority authority;
     struct host_list known; /* the hosts that have a folder, sorted */
     struct host_list names; /* the other names in the first one's certificate */
+    char *chain;            /* what follows that certificate in its file; may be NULL */
 
     /* The hosts of the command line that have no folder. */
     struct renew_certs_host {
@@ -30,9 +32,9 @@ struct renew_certs {
         char id[LIMIT_NODE_ID_BYTES];
     } added[LIMIT_NODES];
     unsigned added_count;
-    unsigned next_number; /* above that of each node<number> in the folder */
-    unsigned node_count;  /* of the configuration, with the added hosts */
-    bool has_targets;     /* prometheus.yml has the added hosts */
+    struct config old, extended; /* the first host's configuration, without and with them */
+    unsigned next_number;        /* above that of each node<number> in the folder */
+    bool has_targets;            /* prometheus.yml has the added hosts */
 };
 
 static const char *renew_certs_path(char out[static PATH_JOIN_BYTES],
@@ -113,16 +115,55 @@ static int renew_certs_sign(struct renew_certs *renewal, const struct host_item 
     renew_certs_path(path, renewal, host->text, CLUSTER_FOLDER_CERT);
     if (authority_read_names(&renewal->names, path, host) != 0)
         return E_INVALID;
+    free(renewal->chain);
+    renewal->chain = authority_read_chain(&renewal->authority, path);
     EVP_PKEY *key =
         authority_read_key(renew_certs_path(path, renewal, host->text, CLUSTER_FOLDER_KEY));
     if (!key)
         return E_INVALID;
-    char *certificate = authority_sign(&renewal->authority, key, host, &renewal->names);
-    staging_add(&renewal->staging, host->text, CLUSTER_FOLDER_CERT, certificate,
-                CLUSTER_FOLDER_PUBLIC);
+    char *certificate =
+        authority_sign(&renewal->authority, key, host, &renewal->names, renewal->chain);
+    cluster_folder_replace(&renewal->staging, host->text, CLUSTER_FOLDER_CERT, certificate,
+                           CLUSTER_FOLDER_PUBLIC);
     free(certificate);
     EVP_PKEY_free(key);
     return 0;
+}
+
+/* ---- warnings about the folder ---- */
+
+/* Git, buckets and some archives keep no modes. */
+static void renew_certs_note_mode(const struct renew_certs *renewal)
+{
+    char path[PATH_JOIN_BYTES];
+    struct stat folder, key;
+    if (stat(renewal->folder, &folder) == 0 && (folder.st_mode & S_IXOTH) &&
+        stat(path_join(path, renewal->folder, CLUSTER_FOLDER_CA_KEY), &key) == 0 &&
+        (key.st_mode & S_IROTH))
+        fprintf(stderr, "insid: warning: all users may read the secrets in %s; run: chmod 700 %s\n",
+                renewal->folder, renewal->folder);
+}
+
+/* A renewal needs no configuration, so this ignores a copy that it cannot read. */
+static void renew_certs_note_copies(const struct renew_certs *renewal)
+{
+    char first_path[PATH_JOIN_BYTES], path[PATH_JOIN_BYTES];
+    struct buf first, other;
+    buf_init(&first, RENEW_CERTS_FILE_BYTES_MAX);
+    buf_init(&other, RENEW_CERTS_FILE_BYTES_MAX);
+    renew_certs_path(first_path, renewal, renewal->known.items[0].text, CLUSTER_FOLDER_CONFIG);
+    const int error = file_read(&first, first_path);
+    for (unsigned i = 1; i <= renewal->known.count && error == 0; i++) {
+        const char *subfolder =
+            i < renewal->known.count ? renewal->known.items[i].text : CLUSTER_FOLDER_ARCHIVER;
+        renew_certs_path(path, renewal, subfolder, CLUSTER_FOLDER_CONFIG);
+        buf_clear(&other);
+        if (file_read(&other, path) == 0 && !slice_equal(buf_slice(&first), buf_slice(&other)))
+            fprintf(stderr, "insid: warning: %s differs from %s; one of them may be outdated\n",
+                    path, first_path);
+    }
+    buf_fini(&other);
+    buf_fini(&first);
 }
 
 /* ---- further hosts ---- */
@@ -149,6 +190,17 @@ static void renew_certs_reserve_id(struct renew_certs *renewal, const char *id)
         renewal->next_number = (unsigned)number + 1;
 }
 
+static int renew_certs_read_config(struct config *config, const struct renew_certs *renewal,
+                                   const char *subfolder)
+{
+    char path[PATH_JOIN_BYTES];
+    char *text =
+        renew_certs_read(renew_certs_path(path, renewal, subfolder, CLUSTER_FOLDER_CONFIG));
+    int error = text ? config_edit_parse(config, text, path) : E_IO;
+    free(text);
+    return error;
+}
+
 /* A new node must not get the id of a removed one whose folder remains. A host that the operator
  * has written into the configuration keeps the id that it has there. */
 static int renew_certs_survey(struct renew_certs *renewal, const char *subfolder)
@@ -163,9 +215,7 @@ static int renew_certs_survey(struct renew_certs *renewal, const char *subfolder
         renew_certs_reserve_id(renewal, line + strlen("NODE="));
     free(text);
 
-    text = renew_certs_read(renew_certs_path(path, renewal, subfolder, CLUSTER_FOLDER_CONFIG));
-    int error = text ? config_edit_parse(&config, text, path) : E_IO;
-    free(text);
+    int error = renew_certs_read_config(&config, renewal, subfolder);
     if (error != 0)
         return error;
     for (unsigned i = 0; i < config.node_count; i++)
@@ -192,7 +242,7 @@ static int renew_certs_choose_ids(struct renew_certs *renewal)
     return error;
 }
 
-/* Replaces *text if the configuration lacks the node, and notes the number of its nodes. */
+/* Replaces *text if the configuration lacks the node. */
 static int renew_certs_add_node(struct renew_certs *renewal, char **text, const char *path,
                                 const struct renew_certs_host *added)
 {
@@ -205,7 +255,6 @@ static int renew_certs_add_node(struct renew_certs *renewal, char **text, const 
     const bool is_missing = !node;
     const bool differs =
         node != renew_certs_node_at(&config, &renewal->lists.hosts.items[added->index]);
-    renewal->node_count = config.node_count + is_missing;
     config_fini(&config);
     if (differs) {
         fprintf(stderr, "insid: %s is %s in another cluster.yaml, but not in %s; make them agree\n",
@@ -214,7 +263,7 @@ static int renew_certs_add_node(struct renew_certs *renewal, char **text, const 
     }
     if (!is_missing)
         return 0;
-    char *longer = config_edit_add_node(*text, path, &machine);
+    char *longer = config_edit_add_node(*text, path, &machine, &renewal->old);
     free(*text);
     *text = longer;
     return longer ? 0 : E_INVALID;
@@ -234,7 +283,8 @@ static char *renew_certs_extend_config(struct renew_certs *renewal, const char *
         free(text);
         return NULL;
     }
-    staging_add(&renewal->staging, subfolder, CLUSTER_FOLDER_CONFIG, text, CLUSTER_FOLDER_PRIVATE);
+    cluster_folder_replace(&renewal->staging, subfolder, CLUSTER_FOLDER_CONFIG, text,
+                           CLUSTER_FOLDER_PRIVATE);
     return text;
 }
 
@@ -245,9 +295,12 @@ static int renew_certs_add_folders(struct renew_certs *renewal)
     const char *first = renewal->known.items[0].text;
     char *config = renew_certs_extend_config(renewal, first);
     char *ca = renew_certs_read(renew_certs_path(path, renewal, first, CLUSTER_FOLDER_CA));
-    const struct cluster_folder_common common = {
-        .authority = &renewal->authority, .names = &renewal->names, .config = config, .ca = ca};
-    int error = config && ca ? 0 : E_INVALID;
+    const struct cluster_folder_common common = {.authority = &renewal->authority,
+                                                 .names = &renewal->names,
+                                                 .config = config,
+                                                 .ca = ca,
+                                                 .chain = renewal->chain};
+    int error = config && ca ? config_edit_parse(&renewal->extended, config, first) : E_INVALID;
     for (unsigned i = 0; i < renewal->added_count && error == 0; i++) {
         const struct host_item *host = &renewal->lists.hosts.items[renewal->added[i].index];
         if (path_find(path_join(path, renewal->folder, host->text)) == E_NOT_FOUND) {
@@ -260,6 +313,12 @@ static int renew_certs_add_folders(struct renew_certs *renewal)
     free(ca);
     free(config);
     return error;
+}
+
+static unsigned renew_certs_admin_port(const struct renew_certs *renewal, unsigned index)
+{
+    const struct config_node *node = config_find_node(&renewal->extended, renewal->added[index].id);
+    return node->admin.host ? node->admin.port : CONFIG_ADMIN_PORT;
 }
 
 /* The file may be missing, or have another form by now. has_targets then stays false. */
@@ -280,10 +339,11 @@ static int renew_certs_add_targets(struct renew_certs *renewal)
         buf_init(&out, 2 * RENEW_CERTS_FILE_BYTES_MAX);
         CHECK(buf_append(&out, text, (size_t)(rest - text)) == 0);
         for (unsigned i = 0; i < renewal->added_count; i++)
-            cluster_folder_add_target(&out, &renewal->lists.admins.items[renewal->added[i].index]);
+            cluster_folder_add_target(&out, &renewal->lists.admins.items[renewal->added[i].index],
+                                      renew_certs_admin_port(renewal, i));
         CHECK(buf_append(&out, rest, strlen(rest) + 1) == 0);
-        staging_add(&renewal->staging, NULL, CLUSTER_FOLDER_PROMETHEUS, (const char *)out.data,
-                    CLUSTER_FOLDER_PUBLIC);
+        cluster_folder_replace(&renewal->staging, NULL, CLUSTER_FOLDER_PROMETHEUS,
+                               (const char *)out.data, CLUSTER_FOLDER_PUBLIC);
         buf_fini(&out);
     }
     free(text);
@@ -306,7 +366,8 @@ static int renew_certs_add_hosts(struct renew_certs *renewal)
             renewal->added[renewal->added_count++].index = i;
     if (renewal->added_count == 0)
         return 0;
-    int error = renew_certs_choose_ids(renewal);
+    int error = renew_certs_read_config(&renewal->old, renewal, renewal->known.items[0].text);
+    error = error != 0 ? error : renew_certs_choose_ids(renewal);
     for (unsigned i = 1; i < renewal->known.count && error == 0; i++)
         error = renew_certs_update_config(renewal, renewal->known.items[i].text);
     renew_certs_path(path, renewal, CLUSTER_FOLDER_ARCHIVER, CLUSTER_FOLDER_CONFIG);
@@ -326,19 +387,21 @@ static void renew_certs_print_added(const struct renew_certs *renewal)
             cluster_folder_machine(&renewal->lists, renewal->added[i].index, renewal->added[i].id);
         printf("%s/%s: created for %s, with the settings of %s\n", renewal->folder, machine.host,
                machine.id, renewal->known.items[0].text);
-        cluster_folder_note_admin(&machine);
+        cluster_folder_note_admin(&machine, renew_certs_admin_port(renewal, i));
+        config_edit_note_unlike(config_find_node(&renewal->extended, machine.id), &renewal->old);
     }
-    printf("Install each new folder as /etc/insi on its machine, before the package. Copy\n"
-           "cluster.yaml from each other folder to its machine, also the archiver's.\n");
+    printf("Compare cluster.yaml from each other folder with that of its machine, also the\n"
+           "archiver's, and copy it there. Then install each new folder as /etc/insi on its\n"
+           "machine, before the package. See \"Add a node\" (docs/operations/cluster.md).\n");
     if (renewal->has_targets)
         printf("Give Prometheus the new targets of " CLUSTER_FOLDER_PROMETHEUS ".\n");
     else if (renewal->lists.admins.count > 0)
-        printf("Add port %d of each new admin host to the targets of Prometheus.\n",
-               CONFIG_ADMIN_PORT);
+        printf("Add port %u of each new admin host to the targets of Prometheus.\n",
+               renew_certs_admin_port(renewal, 0));
     else
         fprintf(stderr, "insid: note: without --admin-hosts, nothing can monitor a new node; for "
                         "that, change its adminBinding in cluster.yaml\n");
-    cluster_folder_note_count(renewal->node_count);
+    cluster_folder_note_count(renewal->extended.node_count);
 }
 
 static void renew_certs_print_steps(const struct renew_certs *renewal)
@@ -346,7 +409,8 @@ static void renew_certs_print_steps(const struct renew_certs *renewal)
     for (unsigned i = 0; i < renewal->known.count; i++)
         printf("%s/%s/" CLUSTER_FOLDER_CERT ": renewed\n", renewal->folder,
                renewal->known.items[i].text);
-    printf("Copy each file to /etc/insi/ on its machine, and run there: sudo insid ctl reload\n");
+    printf("Copy each file to /etc/insi/ on its machine, with the checks of \"New certificates\"\n"
+           "in the runbook. A node loads a valid renewal by itself, within seconds.\n");
     if (renewal->added_count > 0)
         renew_certs_print_added(renewal);
 }
@@ -355,10 +419,13 @@ static int renew_certs_write(struct renew_certs *renewal)
 {
     char certificate[PATH_JOIN_BYTES], key[PATH_JOIN_BYTES];
     int error = renew_certs_find_hosts(renewal);
-    if (error == 0)
-        error = authority_load(&renewal->authority,
-                               path_join(certificate, renewal->folder, CLUSTER_FOLDER_CA),
-                               path_join(key, renewal->folder, CLUSTER_FOLDER_CA_KEY));
+    if (error != 0)
+        return error;
+    renew_certs_note_mode(renewal);
+    renew_certs_note_copies(renewal);
+    error = authority_load(&renewal->authority,
+                           path_join(certificate, renewal->folder, CLUSTER_FOLDER_CA),
+                           path_join(key, renewal->folder, CLUSTER_FOLDER_CA_KEY));
     for (unsigned i = renewal->known.count; i > 0 && error == 0; i--) /* names: the first one's */
         error = renew_certs_sign(renewal, &renewal->known.items[i - 1]);
     error = error != 0 ? error : renew_certs_add_hosts(renewal);
@@ -378,6 +445,9 @@ int renew_certs_run(const struct insid_options *options)
     }
     if (error == 0)
         renew_certs_print_steps(renewal);
+    config_fini(&renewal->extended);
+    config_fini(&renewal->old);
+    free(renewal->chain);
     free(renewal);
     return error;
 }

@@ -221,7 +221,7 @@ def test_one_node_becomes_three_and_one_again_and_no_request_fails(make_cluster)
     work.check([first])
 
 
-LOAD, SIGN, NEW_CA, RELOAD, SIGN_WITH_NEW_CA = range(2, 7)  # the steps of "New certificates"
+LOAD, SHOW, SIGN, NEW_CA, RELOAD, SIGN_WITH_NEW_CA = range(2, 8)  # the steps of "New certificates"
 
 
 class Certificates:
@@ -271,7 +271,7 @@ def test_certificates_and_their_authority_are_renewed_and_no_request_fails(certi
     with Workload(cluster) as work:
         manual.run(SIGN, on=cluster.nodes[0])
         for printed in certificates.install("server.crt", "server.crt", LOAD):
-            assert "notAfter=" in printed
+            assert "valid configuration" in printed and "notAfter=" in manual.run(SHOW)
             work.wait_progress()
         manual.run(NEW_CA)
         for _ in certificates.install("both.crt", "ca.crt", RELOAD):

@@ -3,6 +3,7 @@
 import os
 import subprocess
 
+from . import binaries
 from .manual import blocks
 
 NAMES = ["DNS:localhost", "IP:127.0.0.1"]
@@ -64,6 +65,13 @@ def paste_recipe(folder):
     subprocess.run(["bash", "-ec", recipe], cwd=folder, check=True, capture_output=True)
     names = {"cert": "server.crt", "key": "server.key", "ca": "ca.crt"}
     return {setting: os.path.join(folder, name) for setting, name in names.items()}
+
+
+def unpack_release(folder):
+    """Puts the programs where the tarball would: the manual runs insi-<version>/bin/insid."""
+    version = subprocess.check_output([binaries.INSID, "--version"], text=True).split()[1]
+    os.mkdir(f"{folder}/insi-{version}")
+    os.symlink(binaries.BUILD, f"{folder}/insi-{version}/bin")
 
 
 def read(path):

@@ -195,25 +195,27 @@ def set_up_the_rest(site):
 
 
 def renew_the_certificates(site, wait_progress):
-    renew, copy, load, *_ = blocks("New certificates")
+    renew, copy, load, show, *_ = blocks("New certificates")
     site.paste("desk", renew)
     for name in NODES:
         renewed = site.run("desk", f"cat prod/{name}.internal/server.crt")
         assert site.certificate(name) != renewed
         site.paste("desk", copy, name)
-        assert "notAfter=" in site.paste(name, load)
+        assert "valid configuration" in site.paste(name, load)
         site.wait_certificate(name, renewed)
+        assert "notAfter=" in site.paste(name, show)
         wait_progress()
 
 
 def add_a_node(site):
-    add, start, copy, install = blocks("Add a node", "operations/cluster.md")
+    add, copy, compare, install, start = blocks("Add a node", "operations/cluster.md")
     site.paste("desk", add)
-    assert "valid configuration of 4 nodes" in site.install("db3", "db3")
-    site.paste("db3", start)
     for name in NODES:
         site.paste("desk", copy, name)
+        assert re.fullmatch(r"\S+\n>   node3:\n(>     .*\n)+", site.try_run(name, *compare).stdout)
         site.paste(name, install)
+    assert "valid configuration of 4 nodes" in site.install("db3", "db3")
+    site.paste("db3", start)
     site.wait_voters(4)
 
 

@@ -15,12 +15,13 @@ import pytest
 import yaml
 
 from harness import binaries
-from harness.certificates import Authority
+from harness.certificates import Authority, unpack_release
 from harness.manual import blocks
 from harness.wait import until
 
 HOSTS = ["db0.example.org", "10.0.0.2", "fd00::3"]
 NODE_FILES = {"cluster.yaml", "ca.crt", "server.crt", "server.key", "node.env"}
+RULES = ["alerts.yml", "unmonitored.yml"]
 DAY = 24 * 3600
 
 
@@ -93,6 +94,10 @@ def verify(host, ca="prod/ca.crt"):
     subprocess.run([*strict, f"prod/{host}/server.crt"], check=True, capture_output=True)
 
 
+def paste(lines, folder):
+    subprocess.run(["sh", "-ec", "\n".join(lines)], cwd=folder, check=True, capture_output=True)
+
+
 def assert_whole(hosts):
     expected = {f"{host}/{name}" for host in hosts for name in NODE_FILES}
     expected |= {"ca.crt", "ca.key", "archiver/cluster.yaml", "archiver/ca.crt"}
@@ -147,7 +152,9 @@ def test_only_a_node_s_own_name_opens_its_metrics_on_all_addresses():
     assert re.findall(r"(\S+) serves its metrics without a token", printed) == ["db0"]
     bindings = [node["adminBinding"] for node in config("db0")["nodes"].values()]
     assert bindings == ["0.0.0.0:8450", "db1.private:8450", "[fd00::3]:8450"]
-    (job,) = yaml.safe_load(Path("prod/prometheus.yml").read_text())["scrape_configs"]
+    prometheus = yaml.safe_load(Path("prod/prometheus.yml").read_text())
+    assert [Path(path).name for path in prometheus["rule_files"]] == RULES
+    (job,) = prometheus["scrape_configs"]
     targets = ["DB0:8450", "db1.private:8450", "[fd00::3]:8450"]
     assert job["job_name"] == "insi"
     assert job["static_configs"] == [{"targets": targets, "labels": {"cluster": "db0"}}]
@@ -350,6 +357,113 @@ def test_a_moved_node_keeps_its_id_and_a_removed_one_s_is_not_used_again():
     assert list(config("new")["nodes"]) == ["node0", "node1", "node3"]
 
 
+def test_a_further_host_gets_the_ports_of_the_others_and_a_warning_if_it_is_unlike_them():
+    def edit_all(old, new):
+        for path in Path("prod").glob("*/cluster.yaml"):
+            edit(path, old, new)
+
+    def add(host, admin):
+        printed = renew("--hosts", host, "--admin-hosts", admin)
+        return re.findall(r"warning: node\d\.(\w+ is \S+), unlike", printed)
+
+    create(["db0", "db1"], "--admin-hosts", "a0,a1")
+    for old, new in (":2222", ":7000"), (".0:8443", ".0:8000"), (":8443", ":443"), (":8450", ":9"):
+        edit_all(old, new)
+    assert add("db2", "a2") == []
+    assert config("db2")["nodes"]["node2"] == {
+        "raftBinding": "0.0.0.0:7000",
+        "httpBinding": "0.0.0.0:8000",
+        "adminBinding": "a2:9",
+        "raftAddress": "db2:7000",
+        "httpAddress": "db2:443",
+        "clientDomain": "db2",
+    }
+    assert '"a2:9"' in Path("prod/prometheus.yml").read_text()
+    assert add("fd00::3", "a3") == ["httpAddress is [fd00::3]:8000"]
+
+    shutil.rmtree("prod")
+    create(["db0"], "--admin-hosts", "a0")
+    edit_all("0.0.0.0:2222", "10.0.0.1:2222")
+    assert add("db1", "a1") == ["raftBinding is 0.0.0.0:2222"]
+    edit_all("a1:8450", "a1:8451")
+    edit_all("a0:8450", "a0:8452")
+    assert add("db2", "a2") == ["adminBinding is a2:8450"]
+
+
+def test_copies_of_the_configuration_that_differ_get_a_warning():
+    create(["db0", "db1", "db2"])
+    for folder in "db2", "archiver":
+        edit(f"prod/{folder}/cluster.yaml", "maxBody: 8MiB", "maxBody: 9MiB")
+    for flags in [], ["--hosts", "db3"]:
+        differing = re.findall(r"prod/(\w+)/cluster.yaml differs from prod/db0/", renew(*flags))
+        assert differing == ["db2", "archiver"]
+    for path in Path("prod").glob("*/cluster.yaml"):
+        path.unlink()
+    assert renew() == ""
+
+
+@pytest.mark.parametrize("shared", ["prod/cluster.yaml", "prod/db1/cluster.yaml", "outside.yaml"])
+def test_links_to_a_shared_file_of_the_folder_stay_and_others_get_a_warning(shared):
+    create(["db0", "db1"])
+    os.rename("prod/db1/cluster.yaml", shared)
+    paths = [Path("prod", folder, "cluster.yaml") for folder in ("db0", "db1", "archiver")]
+    links = [path for path in paths if path != Path(shared)]
+    for link in links:
+        link.unlink(missing_ok=True)
+        link.symlink_to(os.path.relpath(shared, link.parent))
+    printed = renew("--hosts", "db2")
+    texts = {Path(path).read_text() for path in [*paths, "prod/db2/cluster.yaml"]}
+    assert len(texts) == 1 and "node2" in config("db0")["nodes"]
+    stays = shared.startswith("prod/")
+    assert ("node2:" in Path(shared).read_text()) == stays
+    assert Path(shared).stat().st_mode & 0o777 == 0o600
+    for link in links:
+        assert link.is_symlink() == stays and (f"{link} is a link" in printed) != stays
+
+
+def test_a_folder_that_has_lost_its_modes_gets_a_warning():
+    create()
+    subprocess.run(["chmod", "-R", "go+rX", "prod"], check=True)
+    assert "run: chmod 700 prod" in renew()
+    os.chmod("prod", 0o700)
+    assert renew() == ""
+
+
+def test_an_appended_intermediate_stays_as_long_as_it_signs():
+    def sign_with(name, *flags):
+        for path in Path("prod").rglob("ca.crt"):
+            shutil.copy(f"root/{name}.crt", path)
+        shutil.copy(f"root/{name}.key", "prod/ca.key")
+        return renew(*flags)
+
+    def chain(host):
+        return files()[f"{host}/server.crt"].partition(b"-----END CERTIFICATE-----\n")[2]
+
+    create(["db0"])
+    root = Authority("root")
+    root.sign_authority("first")
+    root.sign_authority("second")
+    sign_with("first")
+    with open("prod/db0/server.crt", "ab") as file:
+        file.write(files("root")["first.crt"] + files("root")["ca.crt"])
+    longer = "x509 -req -in first.csr -extfile extensions -CA ca.crt -CAkey ca.key -out first.crt"
+    subprocess.run(["openssl", *longer.split()], cwd="root", check=True)
+    assert "loses" not in sign_with("first", "--hosts", "db1")
+    assert chain("db0") == chain("db1") == files("root")["first.crt"] + files("root")["ca.crt"]
+    assert "db0/server.crt loses the appended" in sign_with("second")
+    assert chain("db0") == b""
+
+
+def test_the_manual_s_commands_work_beside_another_release():
+    create(["db0.internal"], "--admin-hosts", "10.0.0.1")
+    Path("insi-0.1.0/bin").mkdir(parents=True)
+    Path("insi-0.1.0/bin/insid").touch(0o755)
+    unpack_release(".")
+    paste(blocks("New certificates")[0], ".")
+    paste(blocks("Add a node", "operations/cluster.md")[0], ".")
+    assert names("db3.internal") == ["db3.internal"]
+
+
 def in_flow_style(path):
     Path(path).write_text(yaml.safe_dump(config("db1"), default_flow_style=True))
 
@@ -388,13 +502,9 @@ def test_the_end_of_the_ca_is_reported():
 
 @pytest.mark.long
 def test_the_runbook_replaces_the_ca_and_a_leaked_key_of_a_folder():
-    def paste(lines, folder):
-        subprocess.run(["sh", "-ec", "\n".join(lines)], cwd=folder, check=True, capture_output=True)
-
     create()
-    Path("insi-test").mkdir()
-    Path("insi-test/bin").symlink_to(binaries.BUILD)
-    new_ca, *_, sign = blocks("Replacing the CA")
+    unpack_release(".")
+    new_ca, _, _, sign, *_ = blocks("Replacing the CA")
     leaked = x509(f"prod/{HOSTS[0]}/server.crt", "-pubkey")
     paste(blocks("A leaked TLS key", "operations/security.md")[0], f"prod/{HOSTS[0]}")
     paste([*new_ca, *sign], "prod")
