@@ -8,7 +8,7 @@ import pytest
 
 def test_work_passes_its_options_on(db):
     def handle(job):
-        os.kill(os.getpid(), signal.SIGINT)
+        os.kill(os.getpid(), signal.SIGTERM)  # a background job of a shell ignores SIGINT
         job.lost.wait(30)  # a handler that returns in time would ack the job
 
     jobs = db.queue("jobs", lease=600, keep_runs=600)
