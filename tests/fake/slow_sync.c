@@ -1,7 +1,8 @@
 /* slow_sync.c - a library to preload (LD_PRELOAD) into a node: a disk whose syncs take longer.
  *
  * Each fsync and fdatasync first waits for the milliseconds in INSI_TEST_SYNC_MS, however much
- * there is to write. Network volumes behave like that.
+ * there is to write. Network volumes behave like that. It also waits while the file exists that
+ * INSI_TEST_SYNC_HANGS names.
  *
  * Each read of a prefetch (shm/records/map_prefetch.h) waits for those in INSI_TEST_PREFETCH_MS.
  */
@@ -19,6 +20,9 @@ static void slow_down(const char *variable)
 
 static int slow_sync(long call, int fd)
 {
+    const char *hangs = getenv("INSI_TEST_SYNC_HANGS");
+    while (hangs != NULL && access(hangs, F_OK) == 0)
+        usleep(10000);
     slow_down("INSI_TEST_SYNC_MS");
     return (int)syscall(call, fd);
 }

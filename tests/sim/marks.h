@@ -26,6 +26,8 @@
     X(learner_promoted, "learners promoted")                                                       \
     X(voter_removed, "voters removed")                                                             \
     X(leader_removed, "leaders that removed themselves")                                           \
+    X(removal_proven, "removals that were taken although disks may hang")                          \
+    X(removal_unproven, "... and that were refused")                                               \
     X(removed_stands, "candidates that are not in their own config any more")                      \
     X(sole_voter, "leases without end")                                                            \
     X(transfer_done, "transfers that ended with another leader")                                   \

@@ -31,10 +31,10 @@ struct sim_node *sim_members_leader(struct sim_world *world)
     return NULL;
 }
 
-static bool sim_members_change(struct sim_world *world, struct sim_node *leader,
-                               enum raft_change_kind kind, uint64_t id)
+bool sim_members_change(struct sim_world *world, struct sim_node *leader,
+                        enum raft_change_kind kind, uint64_t id, uint64_t asked_ns)
 {
-    struct raft_event event = {.kind = RAFT_EVENT_CHANGE, .change = {kind, id}};
+    struct raft_event event = {.kind = RAFT_EVENT_CHANGE, .change = {kind, id, asked_ns}};
     struct raft_update update;
     sim_trace(world, "change %d of %lu at %lu", (int)kind, id, leader->id);
     sim_node_step(world, leader, &event, &update);
@@ -75,7 +75,7 @@ static void sim_members_add(struct sim_world *world, struct sim_node *leader)
 {
     struct sim_node *spare = sim_members_spare(world, leader->config);
     if (spare)
-        sim_members_change(world, leader, RAFT_CHANGE_ADD, spare->id);
+        sim_members_change(world, leader, RAFT_CHANGE_ADD, spare->id, 0);
 }
 
 /* Removes a member; lost nodes come first. */
@@ -89,7 +89,7 @@ static void sim_members_remove(struct sim_world *world, struct sim_node *leader)
         if (sim_node_by_id(world, config->members[i].id)->gone)
             id = config->members[i].id;
     if (sim_members_live(world, config, id) &&
-        sim_members_change(world, leader, RAFT_CHANGE_REMOVE, id))
+        sim_members_change(world, leader, RAFT_CHANGE_REMOVE, id, 0))
         sim_node_by_id(world, id)->removed = true;
 }
 
@@ -98,7 +98,7 @@ static void sim_members_promote(struct sim_world *world, struct sim_node *leader
     const struct raft_config *config = leader->config;
     for (uint32_t i = 0; i < config->count; i++)
         if (!config->members[i].voter) {
-            sim_members_change(world, leader, RAFT_CHANGE_PROMOTE, config->members[i].id);
+            sim_members_change(world, leader, RAFT_CHANGE_PROMOTE, config->members[i].id, 0);
             return;
         }
 }
@@ -149,29 +149,42 @@ static void sim_members_wipe(struct sim_world *world, enum sim_fault fault)
     sim_node_start_machine(world, victim);
 }
 
+/* The id is RAFT_NONE if the leader has no such peer. */
+static struct raft_peer_status sim_members_status(struct sim_world *world, struct sim_node *leader,
+                                                  uint64_t id)
+{
+    struct raft_peer_status peers[RAFT_MEMBERS_MAX];
+    for (uint32_t i = raft_peers(leader->raft, sim_node_clock(world, leader), peers); i-- > 0;)
+        if (peers[i].id == id)
+            return peers[i];
+    return (struct raft_peer_status){0};
+}
+
+/* As procs/raft/members/admission.c answers a member that rejoins. */
+bool sim_members_can_spare(struct sim_world *world, struct sim_node *leader, uint64_t id)
+{
+    const struct raft_peer_status old = sim_members_status(world, leader, id);
+    return old.active ||
+           sim_members_change(world, leader, RAFT_CHANGE_TRY_REMOVE, id, old.heard_ns);
+}
+
 /* As procs/raft/members/admission.c: removes the old id once it is silent, and accepts when that is
  * committed. */
 enum peer_verdict sim_members_replace(struct sim_world *world, struct sim_node *leader, uint64_t id)
 {
-    struct raft_peer_status peers[RAFT_MEMBERS_MAX];
-    uint32_t count = raft_peers(leader->raft, sim_node_clock(world, leader), peers);
-    if (!leader->config_committed)
-        return PEER_VERDICT_WAIT;
-    for (uint32_t i = 0; i < count; i++) {
-        if (peers[i].id != id)
-            continue;
-        if (peers[i].active)
-            return PEER_VERDICT_NAME_TAKEN;
-        sim_members_change(world, leader, RAFT_CHANGE_REMOVE, id);
-        return PEER_VERDICT_WAIT;
-    }
-    return PEER_VERDICT_ACCEPTED;
+    const struct raft_peer_status old = sim_members_status(world, leader, id);
+    if (old.id == RAFT_NONE)
+        return leader->config_committed ? PEER_VERDICT_ACCEPTED : PEER_VERDICT_WAIT;
+    if (old.active)
+        return PEER_VERDICT_NAME_TAKEN;
+    sim_members_change(world, leader, RAFT_CHANGE_REMOVE, id, old.heard_ns);
+    return PEER_VERDICT_WAIT;
 }
 
 bool sim_members_add_new(struct sim_world *world, struct sim_node *leader)
 {
     return world->node_count < SIM_NODES_MAX &&
-           sim_members_change(world, leader, RAFT_CHANGE_ADD, sim_members_new(world)->id);
+           sim_members_change(world, leader, RAFT_CHANGE_ADD, sim_members_new(world)->id, 0);
 }
 
 void sim_members_act(struct sim_world *world, enum sim_fault fault)
@@ -194,7 +207,7 @@ void sim_members_act(struct sim_world *world, enum sim_fault fault)
         sim_members_promote(world, leader);
         break;
     case SIM_FAULT_renew:
-        sim_members_change(world, leader, RAFT_CHANGE_RENEW, leader->id);
+        sim_members_change(world, leader, RAFT_CHANGE_RENEW, leader->id, 0);
         break;
     case SIM_FAULT_transfer:
         sim_members_transfer(world, leader);

@@ -202,6 +202,19 @@ static void sim_config_marks(struct sim_world *world, const struct sim_node *nod
     SIM_MARK(world, leader_removed);
 }
 
+/* The entry that made the config in effect. Renewals of it do not count. */
+static uint64_t sim_config_changed_at(const struct sim_node *node)
+{
+    uint64_t changed = node->config_index;
+    for (uint64_t index = changed; index > node->log.base; index--) {
+        const struct raft_config *config = sim_log_at(&node->log, index)->config;
+        if (config && config != node->config)
+            return changed;
+        changed = config ? index : changed;
+    }
+    return node->disk.floor.config == node->config ? node->disk.floor.config_index : changed;
+}
+
 /* A leader has put a config into its log; node->config is still the one before. */
 void sim_check_config(struct sim_world *world, const struct sim_node *node, uint64_t index)
 {
@@ -213,13 +226,14 @@ void sim_check_config(struct sim_world *world, const struct sim_node *node, uint
     if (sim_config_voters_missing(before, after) + sim_config_voters_missing(after, before) > 1)
         sim_fail(world, "membership", "node %lu changes more than one voter at %lu", node->id,
                  index);
-    bool known = node->config_index <= oracle->committed_count && oracle->committed_count > 0 &&
+    const uint64_t changed = sim_config_changed_at(node);
+    bool known = changed <= oracle->committed_count && oracle->committed_count > 0 &&
                  oracle->committed[oracle->committed_count - 1].term == node->term;
-    if (!known && !sim_oracle_decides(world, node, before, node->term, node->config_index))
+    if (!known && !sim_oracle_decides(world, node, before, node->term, changed))
         sim_fail(world, "membership",
                  "node %lu changes the members at %lu, and the last change at "
                  "%lu or an entry of its own is not decided",
-                 node->id, index, node->config_index);
+                 node->id, index, changed);
     uint64_t everywhere = sim_oracle_everywhere(world, node, before);
     if (everywhere > oracle->decided && raft_term_at(node->raft, everywhere) == node->term)
         oracle->decided = everywhere; /* the previous voters have decided it */

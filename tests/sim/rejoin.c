@@ -42,7 +42,9 @@ static enum rejoin_event sim_rejoin_ask(struct sim_world *world, const struct si
     if (rejoin->state == REJOIN_ASKING_AS_NEW)
         return rejoin_event_of_verdict(sim_members_replace(world, leader, node->id));
     if (rejoin->state == REJOIN_ASKING_AS_OLD && sim_rejoin_is_member(leader, node->id))
-        return rejoin_event_of_status(leader->config->count, waited_ns, timeout_ns);
+        return sim_members_can_spare(world, leader, node->id)
+                   ? rejoin_event_of_status(leader->config->count, waited_ns, timeout_ns)
+                   : rejoin_event_of_verdict(PEER_VERDICT_WAIT);
     return rejoin_event_of_verdict(leader->config_committed ? PEER_VERDICT_REMOVED
                                                             : PEER_VERDICT_WAIT);
 }

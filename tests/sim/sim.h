@@ -344,6 +344,15 @@ struct sim_op {
 
 struct sim_oracle;
 
+struct sim_hanging { /* the operator of hanging.c */
+    enum { SIM_HANGING_WAITS, SIM_HANGING_ASKS, SIM_HANGING_RECOVERS } stage;
+    uint64_t id; /* the member to remove; RAFT_NONE: none */
+    bool is_off; /* its machine is off, and a new node wants to replace it */
+    bool must_succeed;
+    uint64_t term, asked_ns; /* the open request, by the clock of that term's leader */
+    uint64_t until_ns;
+};
+
 struct sim_world {
     uint64_t seed;
     struct sim_profile profile;
@@ -364,8 +373,9 @@ struct sim_world {
     bool calm;                /* faults are over: liveness is required ... */
     bool core[SIM_NODES_MAX]; /* ... of these nodes */
     uint64_t calm_ns, leader_ns, busy_ns;
-    uint64_t catch_up_ns;           /* how long the core's shortest log needs once the faults end */
-    uint64_t changed_ns;            /* when a leader last put a config into its log */
+    uint64_t catch_up_ns; /* how long the core's shortest log needs once the faults end */
+    uint64_t changed_ns;  /* when a leader last put a config into its log */
+    struct sim_hanging hanging;
     struct sim_op ops[SIM_OPS_MAX]; /* [0] is not used; a write's number is its command */
     uint32_t op_count;
     struct sim_oracle *oracle;
@@ -517,6 +527,10 @@ void sim_links_isolate(struct sim_world *world, uint32_t victim, bool deaf, bool
                        uint64_t until);
 void sim_members_act(struct sim_world *world, enum sim_fault fault);
 struct sim_node *sim_members_leader(struct sim_world *world); /* one that runs, or NULL */
+/* Returns whether the leader has taken it. */
+bool sim_members_change(struct sim_world *world, struct sim_node *leader,
+                        enum raft_change_kind kind, uint64_t id, uint64_t asked_ns);
+bool sim_members_can_spare(struct sim_world *world, struct sim_node *leader, uint64_t id);
 enum peer_verdict sim_members_replace(struct sim_world *world, struct sim_node *leader,
                                       uint64_t id);
 bool sim_members_add_new(struct sim_world *world, struct sim_node *leader);
@@ -525,7 +539,12 @@ bool sim_calm_can_spare(struct sim_world *world, uint32_t number);
 /* Whether any node's config has this id as a learner. */
 bool sim_calm_is_learner(const struct sim_world *world, uint64_t id);
 void sim_calm_begin(struct sim_world *world);
+void sim_calm_again(struct sim_world *world); /* the core must recover once more, from now on */
+struct sim_node *sim_calm_leader(struct sim_world *world); /* the core's newest one, or NULL */
 bool sim_calm_done(struct sim_world *world); /* all is well; fails the seed when it is too late */
+
+/* hanging.c: call this at each heartbeat once the faults are over. True: the seed has passed. */
+bool sim_hanging_done(struct sim_world *world);
 
 /* rejoin.c: the product's rejoin_policy.h, on a node that counts as gone meanwhile */
 void sim_rejoin_begin(struct sim_world *world, struct sim_node *node, uint64_t unreadable_until);

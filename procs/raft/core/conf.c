@@ -2,7 +2,7 @@
  *
  * A config is in effect as soon as it is in the log, committed or not, until it is truncated away
  * (4.1; M2). So all configs after the base are kept, with their index. change.c ensures that at
- * most one of them is not committed.
+ * most one change of the members is not committed.
  */
 #include <stdlib.h>
 #include <string.h>

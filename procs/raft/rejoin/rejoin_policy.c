@@ -5,6 +5,7 @@
 
 #define NO_LEADER "no leader of this node's cluster answers; start the other nodes"
 #define NOT_REMOVED "no leader has removed this node's old raft id yet"
+#define NOT_SPARED "the other voters are no majority that stores new entries; check their disks"
 #define NOT_REPLACED                                                                               \
     "the cluster keeps the old member, which runs, or has another address; see 'A copy of a "      \
     "node' in the runbook"
@@ -31,6 +32,7 @@ static const struct rejoin_transition {
     {REJOIN_ASKING_AS_OLD,
      REJOIN_ON_FEW_MEMBERS,
      {REJOIN_ASKING_AS_OLD, "the cluster has fewer than three members"}},
+    {REJOIN_ASKING_AS_OLD, REJOIN_ON_WAIT, {REJOIN_ASKING_AS_OLD, NOT_SPARED}},
     {REJOIN_ASKING_AS_OLD, REJOIN_ON_NOT_REPLACED, {REJOIN_ASKING_AS_OLD, NOT_REPLACED}},
     {REJOIN_ASKING_AS_OLD, REJOIN_ON_FOREIGN, {REJOIN_ASKING_AS_OLD, FOREIGN}},
     {REJOIN_ASKING_AS_OLD, REJOIN_ON_REMOVED, {REJOIN_REFUSED, NO_MEMBER}},
@@ -92,6 +94,7 @@ enum rejoin_event rejoin_event_of_verdict(enum peer_verdict verdict)
     static const enum rejoin_event events[PEER_VERDICTS] = {
         [PEER_VERDICT_ASK_LEADER] = REJOIN_ON_LEADER_NAMED,
         [PEER_VERDICT_ACCEPTED] = REJOIN_ON_ACCEPTED,
+        [PEER_VERDICT_WAIT] = REJOIN_ON_WAIT,
         [PEER_VERDICT_REMOVED] = REJOIN_ON_REMOVED,
         [PEER_VERDICT_FOREIGN] = REJOIN_ON_FOREIGN,
         [PEER_VERDICT_NAME_TAKEN] = REJOIN_ON_NOT_REPLACED,

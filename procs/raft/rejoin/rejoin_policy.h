@@ -18,8 +18,8 @@ enum rejoin_state {
     /* Under a random raft id: is there a leader? Until then the peers count the node as absent. */
     REJOIN_ASKING_LEADER,
     /* Under its old raft id: is it one of at least REJOIN_MEMBERS members, and does the leader keep
-     * its majority without it? So a removed node stays out, and one without its identity file
-     * recognizes its cluster. */
+     * a majority that stores entries without it? So a removed node stays out, and one without its
+     * identity file recognizes its cluster. */
     REJOIN_ASKING_AS_OLD,
     /* Under its new raft id, which it has stored: may it join? The leader removes the old member,
      * and accepts only when the removal is committed. */
@@ -43,9 +43,10 @@ enum rejoin_event {
     REJOIN_ON_FOREIGN,
     REJOIN_ON_TOO_OLD,
     REJOIN_ON_FEW_MEMBERS,
-    REJOIN_ON_MAJORITY_STAYS
+    REJOIN_ON_MAJORITY_STAYS,
+    REJOIN_ON_WAIT /* the leader cannot decide yet */
 };
-#define REJOIN_EVENTS 11
+#define REJOIN_EVENTS 12
 
 struct rejoin_step {
     enum rejoin_state state;

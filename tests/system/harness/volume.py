@@ -1,4 +1,4 @@
-"""Files that a node cannot read for a while, although none of their bytes is damaged."""
+"""A volume that fails for a while, although none of its bytes is damaged."""
 
 import os
 from collections.abc import Iterator
@@ -12,11 +12,11 @@ from .node import Node
 
 
 def _setting(node: Node) -> Path:
-    return Path(node.folder, f"{node.id}.bad-reads")
+    return Path(node.folder, f"{node.id}.volume-fault")
 
 
 def prepare(node: Node) -> None:
-    """From its next start on, the two faults below work for this node, even if it runs as root."""
+    """From its next start on, `failing_reads` and `denied` work for this node, even as root."""
     try:
         node.environment |= disk.preload("bad_reads") | {"INSI_TEST_BAD_READS": str(_setting(node))}
     except disk.Unavailable as reason:
@@ -29,6 +29,26 @@ def prepare(node: Node) -> None:
 def failing_reads(node: Node, pattern: str, is_cached: bool = False) -> Iterator[None]:
     """Reads of these files of the node's directory fail with EIO (tests/fake/bad_reads.c)."""
     _setting(node).symlink_to(f"{'!' if is_cached else ''}{os.path.realpath(node.data)}/{pattern}")
+    try:
+        yield
+    finally:
+        _setting(node).unlink()
+
+
+def prepare_hang(node: Node) -> None:
+    """From its next start on, `hanging` works for this node, instead of the other faults."""
+    try:
+        node.environment |= disk.preload("slow_sync") | {
+            "INSI_TEST_SYNC_HANGS": str(_setting(node))
+        }
+    except disk.Unavailable as reason:
+        pytest.skip(str(reason))
+
+
+@contextmanager
+def hanging(node: Node) -> Iterator[None]:
+    """Writes reach the page cache, but no sync returns (tests/fake/slow_sync.c)."""
+    _setting(node).touch()
     try:
         yield
     finally:

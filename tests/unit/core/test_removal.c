@@ -1,6 +1,6 @@
 /* test_removal.c - an operator's removal in drawn situations: right after an election, and with
- * peers that have died a moment ago, or that answer late. It begins if and only if a majority of
- * the remaining voters lives. */
+ * peers that have died a moment ago, that answer late, or whose disks hang. It begins if and only
+ * if a majority of the remaining voters can store it. */
 #include <criterion/criterion.h>
 
 #include "base/rng.h"
@@ -11,7 +11,8 @@
 #define BEATS_PER_TIMEOUT (NODE_TIMEOUT_NS / NODE_HEARTBEAT_NS)
 
 struct peer {
-    bool is_dead;
+    bool is_dead, hangs;
+    uint64_t stored;
     unsigned stalled_beats;         /* it answers after so many more heartbeats */
     struct raft_message on_its_way; /* its answer to the last heartbeat; from 0: none */
 };
@@ -43,9 +44,10 @@ static void beat(struct world *world)
             peer->stalled_beats--;
             continue;
         }
+        peer->stored = peer->hangs ? peer->stored : raft_last_index(node->raft);
         peer->on_its_way = node_message(RAFT_MESSAGE_APPEND_REPLY, sent->to, sent->term);
         peer->on_its_way.append_reply.ok = true;
-        peer->on_its_way.append_reply.match = raft_last_index(node->raft);
+        peer->on_its_way.append_reply.match = peer->stored;
         peer->on_its_way.append_reply.round = sent->append.round;
         peer->on_its_way.append_reply.sent_ns = sent->append.sent_ns;
     }
@@ -63,12 +65,13 @@ static void draw_deaths(struct world *world)
         beat(world);
 }
 
-static bool leaves_a_majority(const struct world *world, uint64_t removed)
+static unsigned count_remaining(const struct world *world, uint64_t removed, bool may_hang)
 {
-    unsigned living = 0;
+    unsigned count = 0;
     for (uint64_t id = 1; id <= world->voters; id++)
-        living += id != removed && !world->peers[id].is_dead;
-    return living > (world->voters - 1) / 2;
+        count +=
+            id != removed && !world->peers[id].is_dead && (may_hang || !world->peers[id].hangs);
+    return count;
 }
 
 /* Asks again after each heartbeat, as admin_changes.c does. */
@@ -84,13 +87,15 @@ static enum raft_refusal remove_voter(struct world *world, uint64_t id)
         cr_assert_eq(raft_step(node->raft, &event, &node->update), 0);
         if (node->update.refusal != RAFT_REFUSED_UNCONFIRMED)
             break;
+        if (node->update.write != 0)
+            node_persist(node);
         beat(world);
         node->update.refusal = RAFT_REFUSED_UNCONFIRMED;
     }
     return node->update.refusal;
 }
 
-Test(removal, begins_exactly_if_a_majority_of_the_remaining_voters_lives)
+Test(removal, begins_exactly_if_a_majority_of_the_remaining_voters_stores)
 {
     unsigned refused = 0;
     for (unsigned seed = 1; seed <= rounds(2000, 100000); seed++) {
@@ -102,21 +107,27 @@ Test(removal, begins_exactly_if_a_majority_of_the_remaining_voters_lives)
         node_lead(&world.node);
         beat(&world);
         draw_deaths(&world);
+        for (uint64_t left = rng_below(&world.rng, 3); left > 0; left--)
+            world.peers[rng_between(&world.rng, 2, world.voters)].hangs = true;
         world.peers[rng_between(&world.rng, 2, world.voters)].stalled_beats =
             (unsigned)rng_below(&world.rng, BEATS_PER_TIMEOUT / 4);
 
         const uint64_t id = rng_between(&world.rng, 1, world.voters);
-        const bool is_safe = leaves_a_majority(&world, id);
-        cr_assert_eq(remove_voter(&world, id), is_safe ? RAFT_TAKEN : RAFT_REFUSED_QUORUM,
-                     "seed %u", seed);
+        const bool is_safe = count_remaining(&world, id, false) > (world.voters - 1) / 2;
+        const enum raft_refusal refusal = remove_voter(&world, id);
+        if (is_safe)
+            cr_assert_eq(refusal, RAFT_TAKEN, "seed %u", seed);
+        else if (count_remaining(&world, id, true) > (world.voters - 1) / 2)
+            cr_assert_eq(refusal, RAFT_REFUSED_UNCONFIRMED, "seed %u", seed);
+        else
+            cr_assert_eq(refusal, RAFT_REFUSED_QUORUM, "seed %u", seed);
         refused += !is_safe;
         node_free(&world.node);
     }
     cr_assert_gt(refused, 50);
 }
 
-/* The next heartbeat may be due later than the request's timeout. */
-Test(removal, asks_the_peers_at_once_and_only_once)
+Test(removal, sends_one_entry_for_a_request)
 {
     struct world world = {.voters = 3};
     struct node *node = &world.node;

@@ -43,10 +43,10 @@ Test(rejoin_policy, each_event_in_each_state)
 {
     static const char letters[REJOIN_STATES + 1] = "lonARXH";
     static const char table[REJOIN_STATES][REJOIN_EVENTS + 1] = {
-        [REJOIN_ASKING_LEADER] = "lRoloollXll", [REJOIN_ASKING_AS_OLD] = "oRooXXooXon",
-        [REJOIN_ASKING_AS_NEW] = "nnnAXnnnXnn", [REJOIN_ACCEPTED] = "AAAAAAAAAAA",
-        [REJOIN_READABLE] = "RRRRRRRRRRR",      [REJOIN_REFUSED] = "XXXXXXXXXXX",
-        [REJOIN_HALTED] = "HHHHHHHHHHH"};
+        [REJOIN_ASKING_LEADER] = "lRoloollXlll", [REJOIN_ASKING_AS_OLD] = "oRooXXooXono",
+        [REJOIN_ASKING_AS_NEW] = "nnnAXnnnXnnn", [REJOIN_ACCEPTED] = "AAAAAAAAAAAA",
+        [REJOIN_READABLE] = "RRRRRRRRRRRR",      [REJOIN_REFUSED] = "XXXXXXXXXXXX",
+        [REJOIN_HALTED] = "HHHHHHHHHHHH"};
     for (enum rejoin_state state = 0; state < REJOIN_STATES; state++) {
         for (enum rejoin_event event = 0; event < REJOIN_EVENTS; event++) {
             const struct rejoin_step step = rejoin_next_step(state, event);
