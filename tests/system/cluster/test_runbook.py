@@ -181,7 +181,7 @@ def test_all_nodes_are_upgraded_and_no_request_fails(three):
         for number, node in enumerate(three.nodes):
             other = three.nodes[number - 1]
             work.send(node, other)
-            assert is_ready(node, manual.run(0, on=node, node0=node))
+            assert is_ready(node, manual.run(0, on=node))
             work.send(other, node)
             work.wait_progress([node])
     work.check_no_errors()
