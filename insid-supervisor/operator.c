@@ -67,8 +67,8 @@ void supervise_check_certificates(struct supervisor *supervisor)
     if (certificates_expire(&supervisor->options.file->certificates, expires) &&
         log_limit_allows(&supervisor->certificates, clock_boot_ns(), SUPERVISE_REMIND_NS))
         LOG_WARN("certificate_expires", LOG_STR("expires", expires),
-                 LOG_STR("reason", "clients and other nodes will refuse it; renew it, and run "
-                                   "insid ctl reload"));
+                 LOG_STR("reason", "clients and other nodes will refuse it; see 'New "
+                                   "certificates' in the runbook"));
 }
 
 static int supervise_on_reload(void *arg, struct buf *errors)
