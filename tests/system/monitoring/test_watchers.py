@@ -97,7 +97,8 @@ def test_a_full_disk_of_prometheus_raises_an_alert(make_cluster, disk, tmp_path)
     cluster.settings.values["nodes"]["node0"]["adminBinding"] = target
     cluster.rewrite()
     cluster.start()
-    options = {"disk": disk, "flags": ["--query.lookback-delta=5s"]}
+    # Each further query has a place in a sparse mapped file. Its first use on a full disk crashes.
+    options = {"disk": disk, "flags": ["--query.lookback-delta=5s", "--query.max-concurrency=1"]}
     with Prometheus(tmp_path, cluster.ports.take(), [target], UNMONITORED, **options) as server:
         until(lambda: server.query("up == 1") and not server.alerts(), "it scrapes", 60, 0.2)
         disk.fill()
