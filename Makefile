@@ -29,7 +29,7 @@ DEPS_TEST  := libcriterion-dev python3 python3-pytest python3-pytest-xdist pytho
 	python3-yaml python3-websockets curl iproute2 nftables e2fsprogs procps lmdb-utils openssl \
 	adduser jq
 DEPS_DEB   := dpkg-dev
-DEPS_MORE  := chromium prometheus haproxy zsh debootstrap rclone
+DEPS_MORE  := chromium prometheus prometheus-alertmanager haproxy zsh debootstrap rclone
 DEPS_CHECK := clang-format clang-tidy cppcheck node-typescript libasan8 libubsan1 shellcheck \
 	python3-venv
 DEPS_CLIENTS := python3-venv git chromium redis-server $(if $(shell command -v npm),,npm)

@@ -64,7 +64,7 @@ install_packages() {
     install_missing "$@" 2>/dev/null || { apt_get update && install_missing "$@"; } || return
     for package in $list; do
         case $package in
-        redis-server | nats-server | prometheus | haproxy)
+        redis-server | nats-server | prometheus | prometheus-alertmanager | haproxy)
             ! command -v systemctl >/dev/null || systemctl --quiet disable "$package"
             ;;
         etcd-server) ! command -v systemctl >/dev/null || systemctl --quiet disable etcd ;;
