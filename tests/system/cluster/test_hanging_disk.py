@@ -1,7 +1,9 @@
 """A node whose disk hangs still answers heartbeats. No change of the cluster may rely on it."""
 
 import shutil
+import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
@@ -41,7 +43,7 @@ def write(node: Node) -> None:
 
 @pytest.mark.parametrize("is_idle", [pytest.param(True, marks=pytest.mark.gate), False])
 def test_no_healthy_voter_is_removed_beside_it(start: Callable, is_idle: bool) -> None:
-    three, leader, healthy, sick = start(3, "3s")
+    three, leader, healthy, sick = start(3, "1200ms")
     three.allow("event=node_removed")
     with volume.hanging(sick), closing(leader.root()) as root:
         if not is_idle:
@@ -88,6 +90,17 @@ def test_a_removal_beside_a_slow_disk_succeeds(start: Callable) -> None:
         until(lambda: root.remove(retired.id).status == 200, "the removal", 60, pause=0.5)
         work.wait_progress(each=1)
     assert slow.stop() == 0
+
+
+def test_a_removal_waits_for_a_disk_longer_than_a_write_does(start: Callable) -> None:
+    """Each attempt needs a new proof, so a shorter wait would refuse them all."""
+    three, leader, retired, slow = start(3, "5s")
+    three.allow("event=node_removed")
+    with closing(leader.root()) as root, ThreadPoolExecutor() as pool:
+        with volume.hanging(slow):
+            removal = pool.submit(root.remove, retired.id)
+            time.sleep(6)  # a sync of 3 s that waits behind another
+        expect(removal.result(), 200)
 
 
 def test_a_transfer_to_it_holds_up_no_write(start: Callable) -> None:
