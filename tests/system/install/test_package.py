@@ -259,6 +259,15 @@ def test_an_upgrade_closes_the_files_of_insi_and_warns_of_those_of_others(prepar
 
 
 @pytest.mark.timeout(600)
+def test_an_upgrade_closes_a_secret_that_root_has_copied_and_takes_no_other_file(prepared):
+    prepared.run("cp -r prod/db1 /etc/insi && dpkg -i insi_*.deb")
+    prepared.run(f"install -m 644 prod/db1/cluster.yaml {CONFIG}")
+    prepared.run("install -m 640 -g nogroup /etc/hosts /etc/insi/token")
+    assert "was not started" not in prepared.run("dpkg -i new.deb && pgrep -x insid")
+    assert open_to_others(prepared) == {"ca.crt", "server.crt", "node.env", "token"}
+
+
+@pytest.mark.timeout(600)
 def test_a_configuration_without_secrets_stays_public(prepared):
     prepared.run("mv prod/db1 /etc/insi && /opt/insi/bin/insid --new-secrets /etc/insi")
     text = prepared.read(CONFIG)
