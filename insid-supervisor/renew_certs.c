@@ -381,6 +381,7 @@ static int renew_certs_add_hosts(struct renew_certs *renewal)
 
 static void renew_certs_print_added(const struct renew_certs *renewal)
 {
+    const bool has_new_sections = renewal->extended.node_count > renewal->old.node_count;
     printf("\n");
     for (unsigned i = 0; i < renewal->added_count; i++) {
         const struct config_machine machine =
@@ -398,7 +399,7 @@ static void renew_certs_print_added(const struct renew_certs *renewal)
     else if (renewal->lists.admins.count > 0)
         printf("Add port %u of each new admin host to the targets of Prometheus.\n",
                renew_certs_admin_port(renewal, 0));
-    else
+    else if (has_new_sections)
         fprintf(stderr, "insid: note: without --admin-hosts, nothing can monitor a new node; for "
                         "that, change its adminBinding in cluster.yaml\n");
     cluster_folder_note_count(renewal->extended.node_count);

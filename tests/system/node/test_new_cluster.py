@@ -357,6 +357,14 @@ def test_a_moved_node_keeps_its_id_and_a_removed_one_s_is_not_used_again():
     assert list(config("new")["nodes"]) == ["node0", "node1", "node3"]
 
 
+def test_a_moved_node_keeps_its_port_for_metrics_without_a_note():
+    create(["db0", "db1"], "--admin-hosts", "a0,a1")
+    for path in Path("prod").glob("*/cluster.yaml"):
+        edit(path, "db1", "moved")
+    assert "nothing can monitor" not in renew("--hosts", "moved")
+    assert config("moved")["nodes"]["node1"]["adminBinding"] == "a1:8450"
+
+
 def test_a_further_host_gets_the_ports_of_the_others_and_a_warning_if_it_is_unlike_them():
     def edit_all(old, new):
         for path in Path("prod").glob("*/cluster.yaml"):
