@@ -1,4 +1,4 @@
-"""The runbook's restores as printed, with the package, on new machines with new addresses."""
+"""The runbook's steps as printed, with the package, for new machines with new addresses."""
 
 import re
 import shutil
@@ -14,6 +14,7 @@ from harness.namespace import Unavailable
 from harness.wait import until
 
 OLD = {f"db{n}.internal": f"10.0.0.{n + 1}" for n in range(3)}
+NEW = {"db3.internal": "10.0.0.4"}
 # The machines have neither systemd nor a mirror.
 SHELL = """cd /root
 sudo() { if [ "$1" = -u ]; then shift 2; runuser -u insi -- "$@"; else "$@"; fi; }
@@ -72,7 +73,7 @@ def desk(package):
 def install(stack, desk, hosts):
     """A machine for each host, with its folder and the package. Returns what they print, too."""
     steps = blocks("Start the nodes", "operations/production.md")[1][0].split(" && ")[:-1]
-    records = "".join(f"{address} {host}\n" for host, address in hosts.items())
+    records = "".join(f"{address} {host}\n" for host, address in (OLD | NEW | hosts).items())
     machines, printed = [], ""
     for host, address in hosts.items():
         machine = stack.enter_context(Machine())
@@ -155,3 +156,30 @@ def test_a_cluster_is_restored_on_new_machines(desk, restore, name):
             assert len(re.findall(r"(?m)^node\d +ready", ready)) == 3
             assert machine.run(f"insic --root --target node{number} get greeting") == "hello\n"
             machine.run(f"curl -fs http://10.0.1.{number + 1}:8450/metrics")
+
+
+def test_a_lost_node_is_replaced_under_a_new_name(desk):
+    """The lost one was the defaultLeader."""
+    with ExitStack() as stack:
+        (lost, *others), _ = install(stack, desk, OLD)
+        for machine in lost, *others:
+            machine.run("service insi start")
+        paste(lost, ["insic ready --wait 1m", "insic --root set greeting hello"])
+        ip(lost, "link set eth0 down")
+
+        renames = "/^defaultLeader/s/node0/node1/; s/node0:/node3:/; s/db0/db3/; s/0.0.1:/0.0.4:/"
+        paste(desk, [f"sed -i '{renames}' prod/*/cluster.yaml"])
+        paste(desk, ["insi-*/bin/insid --renew-certs prod --hosts db3.internal"])
+        (new,), printed = install(stack, desk, NEW)
+        assert "node3 was not started" in printed and "warning" not in printed
+        paste(new, ["systemctl start insi", "insic --target node3 ready --wait 1m"])
+        paste(new, *blocks("Replacing it under a new name"), node2="node0")
+
+        put_in_place = blocks("Add a node", "operations/cluster.md")[3]
+        for number, machine in enumerate(others, 1):
+            copy(desk, f"prod/db{number}.internal/cluster.yaml", machine)
+            paste(machine, [*put_in_place, "insid ctl reload", "systemctl restart insi"])
+            ready = machine.run("insic ready --wait 1m")
+            assert sorted(re.findall(r"(?m)^node(\d) +ready$", ready)) == ["1", "2", "3"]
+        assert new.run("insic --root --target node3 get greeting") == "hello\n"
+        assert "node0" not in new.run("insic --root cluster")
