@@ -22,6 +22,12 @@ static bool sim_hanging_works(struct sim_world *world, uint64_t id)
     return world->core[sim_node_number(world, sim_node_by_id(world, id))];
 }
 
+/* No rule foresees a disk that hangs after its proof, and a learner may have just given one. */
+static bool sim_hanging_may_hang(struct sim_world *world, uint64_t id)
+{
+    return sim_hanging_works(world, id) && !sim_calm_is_learner(world, id);
+}
+
 static bool sim_hanging_leaves_majority(struct sim_world *world, const struct raft_config *config,
                                         uint64_t removed)
 {
@@ -38,8 +44,8 @@ static void sim_hanging_draw_disks(struct sim_world *world)
 {
     for (uint32_t i = 0; i < world->node_count; i++) {
         struct sim_node *node = &world->nodes[i];
-        node->disk.entries_left = 0; /* no rule foresees a disk that fills up after its proof */
-        if (world->core[i] && !sim_calm_is_learner(world, node->id) && sim_chance(world, 500) &&
+        node->disk.entries_left = 0; /* or it could fill up between the proof and the change */
+        if (sim_hanging_may_hang(world, node->id) && sim_chance(world, 500) &&
             sim_calm_can_spare(world, i))
             sim_hanging_hang(world, node);
     }
@@ -80,6 +86,7 @@ static void sim_hanging_begin(struct sim_world *world, struct sim_node *leader)
         break;
     case 3: /* this removal may be the only way to a majority */
         if (member != leader && sim_hanging_works(world, leader->id) &&
+            sim_hanging_may_hang(world, member->id) &&
             sim_hanging_leaves_majority(world, config, member->id))
             sim_hanging_hang(world, member);
         break;
