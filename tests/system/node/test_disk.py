@@ -110,18 +110,16 @@ def test_without_a_free_byte_a_restarted_node_serves_reads(make_cluster, disk_of
     client = cluster.tenant("tenant")
     for n in range(40):
         expect(client.set(f"k{n}", ROW), 200)
-    # The next start would remove an unfinished snapshot, and so make room.
-    until(
-        lambda: len(node.log.find("snapshot_begun")) == len(node.log.find("snapshot_made")),
-        "no snapshot is being made",
-    )
 
     def is_full():
         disk.fill()  # each time: what the last snapshot replaces is removed after its log line
+        # The next start would remove these, and so make room. Any start may begin a snapshot.
+        if any(os.path.exists(disk.path(f"node0/snapshots/{n}")) for n in ("making", "removed")):
+            return False
         return client.set("more", "v").status == 507 and disk.free() == 0
 
-    until(is_full, "no byte is free, and writes are refused")
     for number in range(3):
+        until(is_full, "no byte is free, no snapshot is unfinished, and writes are refused")
         client.close()
         if how == "stopped":
             assert node.stop() == 0
