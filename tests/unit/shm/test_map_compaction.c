@@ -254,6 +254,31 @@ Test(map_compaction, ends_while_large_values_change_again_and_again)
     expect_same(random_map, new_map);
 }
 
+Test(map_compaction, each_commit_brings_only_its_first_large_values_at_once)
+{
+    enum { BYTES = 9 << 20 };
+    static char names[] = "ab";
+    struct map_compaction *compaction;
+    MDB_txn *txn;
+    cr_assert_eq(map_open_writer(&random_map, random_folder, MAP_VALUES), 0);
+    open_new();
+    map_compaction_begin(&compaction, random_map, new_map);
+    finish(compaction);
+    cr_assert_eq(map_write_begin(random_map, &txn), 0);
+    for (char *name = names; *name; name++) {
+        MDB_val key = {1, name}, data = {BYTES, NULL};
+        cr_assert_eq(
+            map_put(txn, map_database(random_map, MAP_VALUES_DB), &key, &data, MDB_RESERVE), 0);
+        memset(data.mv_data, *name, BYTES);
+    }
+    cr_assert_eq(map_write_commit(random_map, map_applied_index(random_map) + 1), 0);
+    cr_assert_eq(map_compaction_missing_bytes(compaction), BYTES);
+    random_put_large("b", BYTES, 'c');
+    cr_assert_eq(map_compaction_missing_bytes(compaction), 0);
+    map_compaction_end(&compaction);
+    expect_same(random_map, new_map);
+}
+
 /* A write to a map without space would end the process. Its owner gives the compaction up. */
 Test(map_compaction, a_commit_brings_no_large_value_that_has_no_space)
 {

@@ -258,6 +258,21 @@ Test(map_copy, old_records_take_the_pages_of_those_that_were_deleted_before)
     finish_copy(&copy);
 }
 
+/* One ack may delete a thousand large jobs. */
+Test(map_copy, a_transaction_saves_only_its_first_old_records_at_once)
+{
+    enum { RECORDS = 24, BYTES = 1 << 20 };
+    struct map_copy *copy;
+    cr_assert_eq(map_open_writer(&random_map, random_folder, MAP_VALUES), 0);
+    change_all(RECORDS, BYTES);
+    cr_assert_eq(map_copy_begin(&copy, random_map), 0);
+    change_all(RECORDS, 0);
+    cr_assert_gt(map_copy_missing_bytes(copy), 7ul * BYTES);
+    while (map_copy_missing_bytes(copy) > 0)
+        map_copy_continue(copy);
+    finish_copy(&copy);
+}
+
 /* A few bytes for each record free a whole page. */
 Test(map_copy, small_writes_after_the_change_of_a_large_record_do_not_inflate_the_map)
 {
