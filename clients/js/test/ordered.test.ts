@@ -130,6 +130,39 @@ test.each([
   expect(route.mock.calls.filter(([, init]) => isProbe(init))).toHaveLength(1);
 });
 
+test("writes share transactions again once a proxy lets them pass", async () => {
+  const clock = vi.spyOn(performance, "now").mockReturnValue(performance.now());
+  onTestFinished(() => clock.mockRestore());
+  let isRefusing = true;
+  const db = client({
+    fetch: async (url, init) =>
+      isRefusing && isProbe(init) ? new Response("", { status: 403 }) : fetch(url, init),
+  });
+  for (const requests of [2, 1]) {
+    const indexes = await Promise.all([1, 2].map((data) => db.publish("again", data, { ordered })));
+    expect(new Set(indexes).size).toBe(requests);
+    isRefusing = false;
+    clock.mockReturnValue(performance.now() + 2000);
+  }
+});
+
+test("the writes that stay in a transaction keep its key when another leaves", async () => {
+  const leaving = new AbortController();
+  const db = client({
+    fetch: async (url, init) => {
+      const response = await fetch(url, init);
+      if (!url.endsWith("/transaction") || isProbe(init) || leaving.signal.aborted) return response;
+      leaving.abort();
+      return new Response("", { status: 429 });
+    },
+  });
+  await Promise.allSettled([
+    db.publish("left", "leaves", { ordered, signal: leaving.signal }),
+    db.publish("left", "stays", { ordered }),
+  ]);
+  expect(await published("left")).toEqual(["leaves", "stays"]);
+});
+
 test.each([2, 4])("cancelling a part of %i refused writes fails no other part", async (count) => {
   const [stop, topic] = [new AbortController(), `split ${count}`];
   let attempts = 0;
