@@ -201,16 +201,6 @@ func TestStopDoesNotMakeAGroupCancelItsRunningSteps(t *testing.T) {
 	wantSteps(t, db, 1)
 }
 
-func TestHandlerCannotFailAJobThatAStopHasSuspended(t *testing.T) {
-	t.Parallel()
-	db, logged := runUntilStop(t, func(ctx context.Context, job *insi.Job, stop func()) error {
-		stop()
-		_, err := insi.Step(ctx, job, "ship", countStep)
-		return job.Fail(ctx, fmt.Errorf("an unknown error: %v", err))
-	}, insi.WithDead("dead"))
-	want(t, logged+failure(t, db), "")
-}
-
 func TestGoroutineOfARunningStepCanFailAJobThatAStopHasSuspended(t *testing.T) {
 	t.Parallel()
 	db, _ := runUntilStop(t, func(ctx context.Context, job *insi.Job, stop func()) error {
@@ -219,7 +209,7 @@ func TestGoroutineOfARunningStepCanFailAJobThatAStopHasSuspended(t *testing.T) {
 				_, err = insi.Step(ctx, job, fmt.Sprint("check ", number), countStep)
 			}
 			failed := make(chan error)
-			go func() { failed <- errors.Join(job.Fail(ctx, err), job.Fail(ctx, errors.New("fraud"))) }()
+			go func() { failed <- job.Fail(ctx, errors.New("fraud")) }()
 			return nil, <-failed
 		})
 	}, insi.WithDead("dead"))

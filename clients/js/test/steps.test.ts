@@ -377,15 +377,6 @@ test("at a stop, all refused calls together wait for ten seconds", async () => {
   expect([steps, timers.count]).toEqual([["endless"], 1]);
 });
 
-test.for([true, false])("fail is refused after a suspension (awaited: %s)", async (isAwaited) => {
-  const { errors, item, isDead } = await workOnce(async (job, stop) => {
-    stop();
-    const ship = job.step("ship", () => 1);
-    await ship.catch((error: unknown) => (isAwaited ? job.fail(error) : void job.fail(error)));
-  });
-  expect([errors, item?.state, item?.attempts, isDead]).toEqual([[], "ready", 0, false]);
-});
-
 test("a running step may still fail its job after a suspension", async () => {
   const { isDead } = await workOnce(async (job, stop) => {
     const [isScreening, beginScreening] = latch();

@@ -209,19 +209,31 @@ def refuse_a_neighbour(jobs, proxy):
 
 
 @also_green
-@pytest.mark.parametrize("ending", [{"raise": True}, {"dead": "?"}], ids=["raises", "calls fail"])
-def test_a_worker_that_stops_finishes_its_step_and_hands_the_job_on(db, api, driver, ending):
+def test_a_worker_that_stops_finishes_its_step_and_hands_the_job_on(db, api, driver):
     jobs, job = begin(db)
     work, run, (running,) = stop_during(jobs, [step("a")], ["a"])
     running.answer(calls=EFFECT)
     run.results()
     run.start(step("b", tries=1))
     assert is_suspension(run.outcome())
-    run.end(**ending)
+    run.reraise()
     work.result()
     assert steps_of(item := find(api, job)) == ["a"] and item["state"] == "ready"
     assert reading.counter(api, "effects") == 1 and not driver.log()
     assert Player(jobs).next().attempt == 1
+
+
+def test_a_handler_may_fail_its_job_after_the_stop_has_refused_a_step(db, api):
+    """It may have undone the finished steps, so the job must not continue."""
+    jobs, job = begin(db, max_attempts=5)
+    work, run, (running,) = stop_during(jobs, [step("a")], ["a"])
+    running.answer()
+    run.results()
+    run.start(step("b"))
+    assert is_suspension(run.outcome())
+    run.end(dead="undone")
+    work.result()
+    assert "undone" in wait_dead(api, job)["error"]
 
 
 def test_a_step_that_the_stop_refuses_waits_for_the_running_ones(db, api, proxy):
