@@ -7,6 +7,7 @@ import signal
 import time
 
 import pytest
+from sagas import Sagas
 from upgrading import (
     EARLIER,
     LAST,
@@ -298,18 +299,24 @@ def test_a_node_alone_opens_its_data(make_old, end, lost):
 
 @pytest.mark.skipif(LAST.level < LEVEL, reason="an upgrade from the last release raises the level")
 def test_all_nodes_go_back_to_a_release_of_the_same_level(make_old):
-    """The last release opens the log, the snapshots and the maps of a cluster that never ran it."""
+    """The last release opens the log, the snapshots and the maps of a cluster that never ran it.
+    Then the nodes are upgraded. Jobs continue their steps after each change."""
     upgrade = make_old(new=3, release=LAST, **SMALL)
     cluster = upgrade.cluster
-    contents = Contents(cluster)
+    contents, sagas = Contents(cluster), Sagas(cluster)
+    sagas.advance(cluster.nodes[0])
     for node in cluster.nodes:
-        cut_log(node, contents.token, contents.events[-1])
+        cut_log(node, contents.token, sagas.index)
     with Workload(cluster, caches=False) as work:
-        for node, kill in zip(cluster.nodes, (False, True, False)):
-            upgrade.install(node, LAST.insid, kill)
-            contents.check(node)
-            work.wait_progress()
+        for insid in LAST.insid, binaries.INSID:
+            for node, kill in zip(cluster.nodes, (False, True, False)):
+                upgrade.install(node, insid, kill)
+                contents.check(node)
+                upgrade.lead(node)
+                sagas.advance(node)
+                work.wait_progress()
     work.check()
+    sagas.finish(cluster.nodes[0])
     upgrade.check_level_is_old()
     cluster.wait_equal()
 
