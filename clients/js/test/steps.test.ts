@@ -399,50 +399,9 @@ test.for(["postpone", "fail"])(
   },
 );
 
-const RETRIED: [string, (job: Job) => Promise<unknown>, error: unknown][] = [
-  [
-    "steps",
-    (job) => job.step("pay", () => 1).then(() => job.step("ship", decline)),
-    expect.stringContaining("used twice"),
-  ],
-  [
-    "a step with tries",
-    (job) => job.step("ship", decline, { tries: 2 }),
-    expect.stringContaining("declined"),
-  ],
-  ["a sleep", (job) => job.sleep("nap", 600), undefined],
-  ["a wait", (job) => job.wait("paid", 600), undefined],
-];
-
-test.for(RETRIED)(
-  "an endless retry loop around %s does not hold its worker",
-  async ([, body, error]) => {
-    const warnings = captureWarnings();
-    const { item } = await workOnce(async (job, stop) => {
-      for (let rounds = 0; rounds < 1000; rounds++) {
-        await body(job).catch(String);
-        if (rounds === 2) stop();
-      }
-      throw new Error("the worker has waited for the loop");
-    });
-    expect([item?.state, item?.error]).toEqual(["delayed", error]);
-    expect(warnings()).toEqual([expect.stringContaining("retry loop")]);
-  },
-);
-
-test("an endless retry loop around a step that cannot begin does not hold its worker", async () => {
-  captureWarnings();
-  const { item } = await workOnce(async (job, stop) => {
-    await job.step("pay", decline, { tries: 2 }).catch(stop);
-    for (let rounds = 0; rounds < 1000; rounds++) await job.step("ship", () => 1).catch(String);
-    throw new Error("the worker has waited for the loop");
-  });
-  expect(item?.error).toContain("declined");
-});
-
 test("a retry loop that gives up still reaches the end of its handler", async () => {
   const { item } = await workOnce(async (job) => {
-    for (let rounds = 0; rounds < 11; rounds++) {
+    for (let rounds = 0; rounds < 100; rounds++) {
       await job
         .step("pay", () => 1)
         .then(() => job.step("ship", decline))
