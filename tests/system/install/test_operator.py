@@ -64,7 +64,7 @@ def test_a_backup_of_root_is_restored_by_insi(machine):
     paste(machine, page("backup", "Take a backup")[0])
     assert machine.run("stat -c '%U %a' /backup/insi-*") == "root 600\n"
     machine.run("insic --root set greeting later && insic --root api add shop")
-    restore, start, _, keys = page("runbook", "All lost, with a backup")
+    restore, start, _, keys = page("runbook", "All lost, with a backup")[:4]
     assert "event=cluster_restored" in paste(machine, restore)
     paste(machine, start)
     assert machine.run("insic --root get greeting") == "hello\n"
