@@ -50,7 +50,8 @@ void cluster_folder_add_host(struct staging *staging, const struct cluster_folde
                              const struct host_item *host, const char *id);
 
 /* Stages the new text of a file that exists; subfolder may be NULL. A symbolic link to another file
- * of the folder stays, and that file gets the text. Any other link becomes a copy, with a warning. */
+ * of the folder stays, and that file gets the text. Any other link becomes a copy, with a
+ * warning. */
 void cluster_folder_replace(struct staging *staging, const char *subfolder, const char *name,
                             const char *text, mode_t mode);
 

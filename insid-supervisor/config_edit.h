@@ -8,9 +8,9 @@
  * E_INVALID after printing the errors. name is the file's name in those. */
 int config_edit_parse(struct config *config, const char *text, const char *name);
 
-/* Returns the text with the machine's section after the last node; the caller frees it. Each address
- * gets the port that all nodes of model have there, or else the default. Returns NULL after printing
- * the error, if the result would not be a valid configuration. */
+/* Returns the text with the machine's section after the last node; the caller frees it. Each
+ * address gets the port that all nodes of model have there, or else the default. Returns NULL after
+ * printing the error, if the result would not be a valid configuration. */
 char *config_edit_add_node(const char *text, const char *name, const struct config_machine *machine,
                            const struct config *model);
 
