@@ -28,8 +28,8 @@ void authority_fini(struct authority *authority);
 char *authority_sign(const struct authority *authority, EVP_PKEY *key, const struct host_item *host,
                      const struct host_list *names, const char *chain);
 
-/* Returns the certificates that follow the first one in this file, or NULL if there are none. Also
- * returns NULL, after printing a warning, if they are the chain of another CA. */
+/* Returns the chain that is appended to this file's certificate, or NULL if there is none. If the
+ * chain belongs to another CA, it prints a warning and returns NULL. */
 char *authority_read_chain(const struct authority *authority, const char *path);
 
 /* Whether this file of CA certificates, which must be readable, has the authority's. */
