@@ -390,7 +390,7 @@ int temporary_node_open(struct temporary_node *node, const struct config *produc
 int temporary_node_open_with(struct temporary_node *node, const struct config *production,
                              const char *insid)
 {
-    *node = (struct temporary_node){0};
+    *node = (struct temporary_node){.port_fd = -1};
     buf_init(&node->log, TEMPORARY_LOG_BYTES);
     int error = temporary_folder_open(&node->folder, production);
     if (error == E_BUSY) {
@@ -404,11 +404,8 @@ int temporary_node_open_with(struct temporary_node *node, const struct config *p
     snprintf(node->insid, sizeof(node->insid), "%s", insid);
     if (access(node->insid, X_OK) != 0)
         return temporary_fail_file(node, "run", node->insid);
-    const int port_fd = temporary_reserve_port(node, &node->port);
-    if (port_fd < 0)
-        return E_IO;
-    close(port_fd);
-    return temporary_write_config(node, production);
+    node->port_fd = temporary_reserve_port(node, &node->port);
+    return node->port_fd < 0 ? E_IO : temporary_write_config(node, production);
 }
 
 int temporary_node_prepare(struct temporary_node *node, const char *source, const char *point)
@@ -442,7 +439,7 @@ int temporary_node_start(struct temporary_node *node)
 
 int temporary_node_start_for_tests(struct temporary_node *node)
 {
-    *node = (struct temporary_node){0};
+    *node = (struct temporary_node){.port_fd = -1};
     buf_init(&node->log, TEMPORARY_LOG_BYTES);
     if (temporary_folder_open_for_tests(&node->folder) != 0 ||
         path_set(node->config, node->folder.path, "cluster.yaml") != 0 ||
@@ -492,6 +489,9 @@ int temporary_node_back_up(struct temporary_node *node, int *out_fd)
 int temporary_node_close(struct temporary_node *node)
 {
     temporary_kill(node);
+    if (node->port_fd >= 0)
+        close(node->port_fd);
+    node->port_fd = -1;
     buf_fini(&node->log);
     return temporary_folder_close(&node->folder) == 0
                ? 0

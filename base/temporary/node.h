@@ -37,6 +37,7 @@ struct temporary_node {
 
     char insid[PATH_BYTES], data[PATH_BYTES];
     uint16_t raft_port; /* 0: a rescue node has none */
+    int port_fd;        /* it reserves the port of a rescue node, which binds it late; or -1 */
     pid_t child;
     struct buf log;
 };
