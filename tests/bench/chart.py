@@ -1,8 +1,7 @@
 #!/usr/bin/python3
-"""Draws the chart of docs/performance.md from the files that clients.py and scale.py have written
-with --json.
+"""Draws the chart of docs/performance.md from the files that clients.py has written with --json.
 
-It also prints every row as that page shows it: the median and the range, rounded to two digits.
+It also prints every row, those of scale.py too: the median and the range, rounded to two digits.
 """
 
 import argparse
@@ -26,15 +25,15 @@ SECTIONS = {  # two side by side: the heading of each section, and the title of 
         "js and ioredis: set, 64 at a time": "SETs, TypeScript, 64 callers",
         "python and redis-py: set, 1 at a time": "SETs, Python, one caller",
         "python and redis-py: get, 64 at a time": "GETs, Python, 64 threads",
-        "js: jobs, 16 at a time": "Jobs of a TypeScript worker, 16 handlers",
+        "js: jobs, 16 at a time": "Empty jobs, TypeScript, 16 handlers",
     },
-    "Ten million keys on one node": {
-        "10,000,000 keys: warm SETs": "SETs, 64 connections",
-        "10,000,000 keys: warm GETs": "GETs, 64 connections",
+    "TypeScript's workers": {
+        "js: jobs of 5 to 10 ms, 1 at a time": "Jobs of 5 to 10 ms, one handler",
+        "js: jobs of 5 to 10 ms, 100 at a time": "The same with 100 handlers",
     },
-    "The same without a page cache": {
-        "10,000,000 keys: start after kill -9": "Seconds to start after a crash (less is better)",
-        "10,000,000 keys: cold GETs": "GETs just after a start",
+    "Python's workers": {
+        "python: jobs of 5 to 10 ms, 10 at a time": "Jobs of 5 to 10 ms, 10 threads",
+        "python: jobs of 5 to 10 ms, 100 at a time": "The same with 100 threads",
     },
 }
 COLUMNS = 2
