@@ -29,7 +29,11 @@ LEASE = 2  # a job whose nack is lost returns only after it
 WANTED = {"swallowed", "late", "repeated", "success behind a page", "success behind a refusal"}
 WANTED_OF = {"go": {"merged pipeline"}, "js": {"shared transaction"}}
 KEEPS_ORDER = ("asyncio", "js")
-MORE_DRAWS = ["plain 2", "plain 3", "traced 1", "traced 2"]
+# Two of these run at a time. Ten would leave two cores no time to renew a lease.
+MORE_DRAWS = [
+    pytest.param(draw, marks=[pytest.mark.extra, pytest.mark.xdist_group(draw.split()[0])])
+    for draw in ("plain 2", "plain 3", "traced 1", "traced 2")
+]
 
 
 def is_shared_transaction(request):
@@ -229,9 +233,7 @@ def read_events(node, api):
 @pytest.mark.also_insic
 @pytest.mark.slow
 @pytest.mark.expiry
-@pytest.mark.parametrize(
-    "draw", ["plain 1", *(pytest.param(draw, marks=pytest.mark.extra) for draw in MORE_DRAWS)]
-)
+@pytest.mark.parametrize("draw", ["plain 1", *MORE_DRAWS])
 def test_no_write_is_applied_twice(get_driver, name, three, token, api, draw):
     def play(number, seed):
         scene = scenes[number % len(scenes)]
