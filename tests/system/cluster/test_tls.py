@@ -217,6 +217,7 @@ def test_a_node_with_a_certificate_that_the_authority_did_not_sign_is_kept_out(
 
 
 @pytest.mark.long
+@pytest.mark.timing  # the nodes must meet before they log their first line
 def test_refused_certificates_are_no_reason_for_a_new_cluster(secure, tmp_path):
     cluster, _ = secure
     for node in cluster.nodes:
