@@ -29,6 +29,9 @@ BATCH = 200  # pushes in a transaction
 DROPPED = 0.003  # of the answers to writes
 PATIENCE = 120
 
+# With that many jobs, the proxy needs most of a core, or it passes on no renewal within its lease.
+pytestmark = [pytest.mark.timing] if JOBS > 1000 else []
+
 
 class Team:
     """The programs of one library: two workers, and one that pushes, subscribes and mirrors."""
