@@ -132,8 +132,16 @@ static void snapshots_run_damaged(struct helper_job *job)
     (void)snapshot_store_set_damaged(step->folder, step->index, step->is_wrong);
 }
 
+static struct snapshots_job *snapshots_new_job(struct snapshots *snapshots)
+{
+    struct snapshots_job *step = mem_alloc(sizeof(*step));
+    LIST_INSERT_HEAD(&snapshots->removals, step, link);
+    return step;
+}
+
 static void snapshots_free_job(struct helper_job *job)
 {
+    LIST_REMOVE((struct snapshots_job *)job, link);
     free(job);
 }
 
@@ -149,7 +157,7 @@ static void snapshots_take_out(struct snapshots *snapshots, size_t at)
 
 static void snapshots_remove(struct snapshots *snapshots, uint64_t index)
 {
-    struct snapshots_job *step = mem_alloc(sizeof(*step));
+    struct snapshots_job *step = snapshots_new_job(snapshots);
     step->index = index;
     snapshots_give(snapshots, step, snapshots_run_remove, snapshots_free_job);
 }
@@ -175,7 +183,7 @@ static void snapshots_continue_freeing(struct helper_job *job)
 static void snapshots_on_retired(struct helper_job *job)
 {
     struct snapshots *snapshots = ((struct snapshots_job *)job)->snapshots;
-    free(job);
+    snapshots_free_job(job);
     if (snapshots->freeing.is_running)
         return;
     snapshots->freeing.step = (struct snapshots_job){.snapshots = snapshots, .has_more = true};
@@ -190,7 +198,7 @@ static void snapshots_retire_last(struct snapshots *snapshots)
         snapshots_remove_last(snapshots);
         return;
     }
-    struct snapshots_job *step = mem_alloc(sizeof(*step));
+    struct snapshots_job *step = snapshots_new_job(snapshots);
     step->index = last->index;
     snapshots_give(snapshots, step, snapshots_run_retire, snapshots_on_retired);
     snapshots_take_out(snapshots, snapshots->list.count - 1);
@@ -204,7 +212,7 @@ static void snapshots_keep_few(struct snapshots *snapshots)
         snapshots_retire_last(snapshots);
     if (list->count < SNAPSHOT_KEEP || list->damaged == 0)
         return;
-    struct snapshots_job *step = mem_alloc(sizeof(*step));
+    struct snapshots_job *step = snapshots_new_job(snapshots);
     step->removes_damaged = true;
     list->damaged = 0;
     list->has_unreadable = false;
@@ -224,7 +232,7 @@ static void snapshots_set_aside(struct snapshots *snapshots, uint64_t index, boo
     for (size_t i = 0; i < list->count; i++) {
         if (list->items[i]->index != index)
             continue;
-        struct snapshots_job *step = mem_alloc(sizeof(*step));
+        struct snapshots_job *step = snapshots_new_job(snapshots);
         step->index = index;
         step->is_wrong = is_wrong;
         snapshots_take_out(snapshots, i);
@@ -792,6 +800,8 @@ void snapshots_close(struct snapshots *snapshots)
 {
     loop_timer_clear(snapshots->loop, &snapshots->retry);
     helper_free(&snapshots->helper);
+    while (!LIST_EMPTY(&snapshots->removals))
+        snapshots_free_job(&LIST_FIRST(&snapshots->removals)->job);
     (void)snapshot_store_delete(snapshots->options.folder, SNAPSHOT_REMOVED);
     free(snapshots->making);
     loop_timer_clear(snapshots->loop, &snapshots->shrink.timer);

@@ -27,6 +27,8 @@
 #ifndef INSI_RAFT_SNAPSHOTS_H
 #define INSI_RAFT_SNAPSHOTS_H
 
+#include <sys/queue.h>
+
 #include "base/os/duty_cycle.h"
 #include "ipc/helper.h"
 #include "procs/raft/snapshots/replay_cost.h"
@@ -76,6 +78,7 @@ struct snapshots_job { /* a job for the helper */
     struct duty_cycle cycle;
     bool removes_damaged, has_more, is_wrong, is_unreadable;
     int error;
+    LIST_ENTRY(snapshots_job) link; /* in `removals` */
 };
 
 struct snapshots {
@@ -84,6 +87,8 @@ struct snapshots {
     struct worker_streams *streams;
     struct helper *helper;
     struct helper *reader; /* see snapshots_read; created when it is first needed */
+    /* The unfinished jobs that remove or set aside a snapshot. snapshots_close frees them. */
+    LIST_HEAD(, snapshots_job) removals;
     struct snapshot_list list;
     uint64_t set_aside_count; /* snapshots set aside since the start */
     struct replay_cost grown; /* the log since the newest one was begun */

@@ -90,3 +90,22 @@ Test(snapshots, one_of_a_wrong_state_is_set_aside_for_good)
     loop_free(&loop);
     cr_assert_eq(path_remove_tree(folder), 0);
 }
+
+/* The loop never runs, so the removal cannot end. Sanitizers would report its job as a leak. */
+Test(snapshots, a_stop_frees_a_removal_that_has_not_ended)
+{
+    char folder[] = "/tmp/insi-snapshots-XXXXXX";
+    struct snapshots snapshots;
+    struct loop *loop = loop_new();
+    cr_assert_not_null(mkdtemp(folder));
+    snapshots_init(&snapshots, &(struct snapshots_options){.folder = folder},
+                   &(struct snapshot_list){0});
+    snapshots_start(&snapshots, loop, NULL);
+    for (uint64_t index = 1; index <= SNAPSHOT_KEEP + 2; index++)
+        cr_assert(add(&snapshots, index));
+    cr_assert_not(LIST_EMPTY(&snapshots.removals));
+    snapshots_close(&snapshots);
+    cr_assert(LIST_EMPTY(&snapshots.removals));
+    loop_free(&loop);
+    cr_assert_eq(path_remove_tree(folder), 0);
+}
