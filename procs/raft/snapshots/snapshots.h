@@ -78,7 +78,7 @@ struct snapshots_job { /* a job for the helper */
     struct duty_cycle cycle;
     bool removes_damaged, has_more, is_wrong, is_unreadable;
     int error;
-    LIST_ENTRY(snapshots_job) link; /* in `removals` */
+    LIST_ENTRY(snapshots_job) link; /* in `removals`; only the loop's thread uses it */
 };
 
 struct snapshots {
