@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from harness import disk, nemesis, volume, wal
+from harness import damage, disk, nemesis, volume, wal
 from harness.client import expect
 from harness.cluster import Cluster
 from harness.copies import image
@@ -139,6 +139,7 @@ def test_a_damaged_member_keeps_its_place_while_it_is_needed(
     start: Callable, recovers: str
 ) -> None:
     three, leader, damaged, sick = start(3)
+    three.allow(damage.LATE_REBUILD)
     assert damaged.stop() == 0
     segment = wal.segments(damaged)[0]
     offset = segment.batches()[0].payload

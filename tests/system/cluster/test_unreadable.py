@@ -18,7 +18,6 @@ from harness.wait import until
 pytestmark = pytest.mark.repair
 
 UNREADABLE = "event=(log_refused|log_not_readable|snapshot_not_readable|snapshot_load_failed)"
-LATE_REBUILD = "process=events event=rebuild_ordered"  # /readyz does not wait for that worker
 long = pytest.mark.long
 
 
@@ -142,7 +141,7 @@ def test_a_lasting_error_is_cut_if_a_snapshot_covers_it(single: Node, name: str)
 
 @long
 def test_a_lasting_error_in_newer_entries_leads_to_a_rejoin(three: Cluster) -> None:
-    three.allow(LATE_REBUILD)
+    three.allow(damage.LATE_REBUILD)
     node = three.nodes[0]
     fill(node)
     assert node.stop() == 0
@@ -252,7 +251,7 @@ def test_other_marks_only_cause_a_warning(single: Node) -> None:
 
 
 def test_a_loss_of_unknown_kind_keeps_its_proof_and_is_repaired(three: Cluster) -> None:
-    three.allow(LATE_REBUILD)
+    three.allow(damage.LATE_REBUILD)
     node = three.nodes[2]
     for one in three.nodes:
         assert one.stop() == 0

@@ -14,6 +14,7 @@ from .node import Node
 
 CLEAN, REPAIRED = "no damage found\n", "damage found and repaired; see the log\n"
 REBUILD = ("event=map_check_failed", "event=rebuild_ordered")
+LATE_REBUILD = "process=events event=rebuild_ordered"  # /readyz does not wait for that worker
 FILES = ("manifest", "storage.mdb", "cacheq.mdb", "events.mdb")
 
 
