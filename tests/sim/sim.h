@@ -373,9 +373,9 @@ struct sim_world {
     bool calm;                /* faults are over: liveness is required ... */
     bool core[SIM_NODES_MAX]; /* ... of these nodes */
     uint64_t calm_ns, leader_ns, busy_ns;
-    uint64_t catch_up_ns;  /* how long the core's shortest log needs once the faults end */
-    uint64_t full_lead_ns; /* how long a node with a full disk may lead; 0 until one has */
-    uint64_t changed_ns;   /* when a leader last put a config into its log */
+    uint64_t catch_up_ns;   /* how long the core's shortest log needs once the faults end */
+    bool full_node_has_led; /* a node whose disk stays full has led since calm_ns */
+    uint64_t changed_ns;    /* when a leader last put a config into its log */
     struct sim_hanging hanging;
     struct sim_op ops[SIM_OPS_MAX]; /* [0] is not used; a write's number is its command */
     uint32_t op_count;
