@@ -12,7 +12,7 @@
 #include "base/slice.h"
 #include "ipc/pack.h"
 
-#define LINK_PROTOCOL_VERSION 23
+#define LINK_PROTOCOL_VERSION 24
 
 struct hello {
     uint64_t version;

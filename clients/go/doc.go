@@ -17,4 +17,4 @@
 package insi
 
 // Version is the release of INSI that this library belongs to. It needs nodes of 0.3.0 or later.
-const Version = "1.3.0"
+const Version = "2.0.0"

@@ -4,6 +4,7 @@ an old and a new tree, and returns the breaking changes.
 griffe compares Python, apidiff Go, typescript.mjs TypeScript, and oasdiff HTTP. For generated
 clients, operation ids, schema names, return types and the order of parameters must stay too.
 Settings, flags, metrics, log events and error types are compared by their names in the reference.
+The breaks that the changelog announces are listed in breaks/, in a file for each comparison.
 """
 
 import json
@@ -127,9 +128,14 @@ def reference(old, new):
 
 
 @pytest.mark.parametrize("compare", [python, go, typescript, http, generated_clients, reference])
-def test_nothing_that_was_released_has_changed(compare):
+def test_only_the_listed_interfaces_have_changed(compare):
+    listed = Path(__file__).with_name("breaks") / f"{compare.__name__}.txt"
+    patterns = re.findall(r"(?m)^[^#\n].*", listed.read_text())
     changes = compare(RELEASED, TODAY)
-    assert not changes, "\n".join(changes)
+    unlisted = [one for one in changes if not any(re.search(line, one) for line in patterns)]
+    unused = [line for line in patterns if not any(re.search(line, one) for one in changes)]
+    assert not unlisted, f"not in {listed}:\n" + "\n".join(unlisted)
+    assert not unused, f"in {listed}, but no break:\n" + "\n".join(unused)
 
 
 PLANTED = [

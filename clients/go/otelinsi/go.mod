@@ -6,7 +6,7 @@ go 1.25.0
 require (
 	go.opentelemetry.io/otel v1.42.0
 	go.opentelemetry.io/otel/trace v1.42.0
-	insi.internal/insi v1.3.0
+	insi.internal/insi v0.0.0
 )
 
 require (

@@ -6,7 +6,7 @@ require (
 	github.com/nats-io/nats.go v1.56.0
 	github.com/redis/go-redis/v9 v9.24.0
 	go.etcd.io/etcd/client/v3 v3.7.5
-	insi.internal/insi v1.3.0
+	insi.internal/insi v0.0.0
 )
 
 require (

@@ -2,7 +2,7 @@ module test/driver
 
 go 1.25.0
 
-require insi.internal/insi v1.3.0
+require insi.internal/insi v0.0.0
 
 require github.com/netresearch/go-cron v0.15.1
 
@@ -12,7 +12,7 @@ require (
 	go.opentelemetry.io/otel v1.42.0
 	go.opentelemetry.io/otel/sdk v1.42.0
 	go.opentelemetry.io/otel/trace v1.42.0
-	insi.internal/insi/otelinsi v1.3.0
+	insi.internal/insi/otelinsi v0.0.0
 )
 
 require (
