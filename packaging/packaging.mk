@@ -85,7 +85,7 @@ tarball: deps-build
 deps-dist:
 	$(call install_missing,$(DEPS_BUILD) $(DEPS_DEB) python3-venv $(if $(shell command -v npm),,npm))
 ## make dist          the package, the tarball and the three client libraries, with SHA256SUMS
-##                    (DIST=build/dist; needs Node.js 20, and downloads the libraries' build tools)
+##                    (DIST=build/dist; needs Node.js 26, and downloads the libraries' build tools)
 DIST ?= $(BUILD)/dist
 dist: deps-dist
 	$(if $(CC_FOR_BUILD),$(error make dist cannot cross-build: it bundles this machine's libraries))

@@ -20,7 +20,7 @@ $(SITE_TOOLS)/typescript/README.md: $(SITE_TOOLS)/node_modules/.package-lock.jso
 
 .PHONY: site test-site
 ## make site          the manual with a search and the references of HTTP, Python and TypeScript,
-##                    as static files in build/site (needs Node.js 20, and installs the rest)
+##                    as static files in build/site (needs Node.js 26, and installs the rest)
 site: $(SITE_TOOLS)/python/installed $(SITE_TOOLS)/typescript/README.md $(OPENAPI_JSON)
 	$(call say,MKDOCS,$(BUILD)/site)
 	$(Q)$(SITE_ENV) $(SITE_TOOLS)/python/bin/mkdocs build -f packaging/site/mkdocs.yml -d $(SITE)
