@@ -26,15 +26,6 @@ func (c handlerContext) Err() error {
 	return err
 }
 
-// Value notices [context.Cause], which may ask for the inner context and never call Err.
-func (c handlerContext) Value(key any) any {
-	value := c.Context.Value(key)
-	if _, isContext := value.(context.Context); isContext {
-		_ = c.Err()
-	}
-	return value
-}
-
 // checkLossUnseen fails if the handler may have seen the loss. The cluster would still take an ack.
 // It does not read the clock, because no handler has seen an end that the context does not yet show.
 func (j *Job) checkLossUnseen(who string) error {

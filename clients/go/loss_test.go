@@ -7,12 +7,6 @@ import (
 	"time"
 )
 
-// A forwardingContext makes [context.Cause] call only Value of the inner context, as Go 1.24 does.
-// Go 1.26 would call Err first.
-type forwardingContext struct{ context.Context }
-
-func (forwardingContext) Err() error { return context.Canceled }
-
 func TestWhichUsesOfItsContextShowAHandlerTheLoss(t *testing.T) {
 	t.Parallel()
 	for name, use := range map[string]struct {
@@ -27,8 +21,7 @@ func TestWhichUsesOfItsContextShowAHandlerTheLoss(t *testing.T) {
 			_, cancel := context.WithTimeout(ctx, time.Hour)
 			cancel()
 		}, true, true},
-		"Cause without Err": {func(ctx context.Context) { _ = context.Cause(forwardingContext{ctx}) }, false, true},
-		"WithoutCancel":     {func(ctx context.Context) { _ = context.Cause(context.WithoutCancel(ctx)) }, false, false},
+		"WithoutCancel": {func(ctx context.Context) { _ = context.Cause(context.WithoutCancel(ctx)) }, false, false},
 	} {
 		for _, timeout := range []time.Duration{0, time.Hour} {
 			for when, counts := range map[string]bool{"before": use.before, "after": use.after, "without": false} {
