@@ -84,6 +84,29 @@ func TestTextsKeepEveryCharacter(t *testing.T) {
 	want(t, must(db.GetMany(ctx, "missing", key))[1].Text(), value)
 }
 
+// The defaults of json/v2 differ in each of these, so they would misread what programs have stored.
+func TestJSONHasTheFormsOfEncodingJSON(t *testing.T) {
+	t.Parallel()
+	type order struct {
+		Total  int
+		Parts  []string
+		Digest [2]byte
+		Due    time.Duration
+		Note   string
+	}
+	ctx, db := t.Context(), connect(t)
+	events := db.Subscribe(ctx, "orders", "")
+	must(db.Publish(ctx, "orders", order{Digest: [2]byte{1, 2}, Due: time.Second, Note: "<&>"}))
+	for event, err := range events {
+		wantErr(t, err)
+		want(t, string(event.Data), `{"Total":0,"Parts":null,"Digest":[1,2],"Due":1000000000,"Note":"<&>"}`)
+		break
+	}
+	var got order
+	wantErr(t, insi.Event{Data: []byte(`{"total":5,"Digest":[1,2],"Due":7}`)}.Decode(&got))
+	want(t, fmt.Sprint(got), "{5 [] [1 2] 7ns }")
+}
+
 func TestAnyBytes(t *testing.T) {
 	t.Parallel()
 	ctx, db := t.Context(), connect(t)
