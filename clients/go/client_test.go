@@ -300,14 +300,12 @@ func TestManyWaitersShareAClient(t *testing.T) {
 	ctx, db := t.Context(), connect(t)
 	var all sync.WaitGroup
 	for range 120 {
-		all.Add(1)
-		go func() {
-			defer all.Done()
+		all.Go(func() {
 			lock := must(db.Lock(ctx, "l", insi.LockOptions{}))
 			defer lock.Release()
 			old, _ := db.Get(ctx, "k")
 			must(db.Set(ctx, "k", append(old.Value, 'x')))
-		}()
+		})
 	}
 	all.Wait()
 	want(t, len(must(db.Get(ctx, "k")).Value), 120)

@@ -52,8 +52,7 @@ func ExampleError() {
 	defer db.Close()
 
 	_, err := db.Tx().Set("seat:4", []byte("ada")).Take("seats", 1).Commit(ctx)
-	var refusal *insi.Error
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*insi.Error](err); ok {
 		fmt.Println(refusal.Call, refusal.Path, errors.Is(err, insi.ErrInsufficient), errors.Is(err, insi.ErrConflict))
 	}
 	// Output: 1 /atomic/add true true

@@ -41,8 +41,7 @@ func pipelineNode(t *testing.T, answer func(http.ResponseWriter, *http.Request, 
 func concurrently(count int, call func(int)) {
 	var all sync.WaitGroup
 	for i := range count {
-		all.Add(1)
-		go func() { defer all.Done(); call(i) }()
+		all.Go(func() { call(i) })
 	}
 	all.Wait()
 }

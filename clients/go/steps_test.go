@@ -66,9 +66,7 @@ func TestStepsOfManyGoroutinesCommitOnceAndMayReadTheAttempt(t *testing.T) {
 		want(t, job.Attempt, 2)
 		var group sync.WaitGroup
 		for number := range 20 {
-			group.Add(1)
-			go func() {
-				defer group.Done()
+			group.Go(func() {
 				got, err := insi.Step(ctx, job, fmt.Sprint("part ", number), func(tx *insi.Tx) ([2]int, error) {
 					tx.Add("steps", 1)
 					return [2]int{number, job.Attempt}, nil
@@ -76,7 +74,7 @@ func TestStepsOfManyGoroutinesCommitOnceAndMayReadTheAttempt(t *testing.T) {
 				if err != nil || got[0] != number {
 					t.Errorf("part %d got %v, %v", number, got, err)
 				}
-			}()
+			})
 		}
 		group.Wait()
 	}

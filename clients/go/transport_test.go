@@ -102,8 +102,7 @@ func TestCallsWaitForAConnectionButRenewalsDoNot(t *testing.T) {
 	}, insi.WithConnections(2), insi.WithTimeout(time.Minute))
 	var all sync.WaitGroup
 	for range 2 {
-		all.Add(1)
-		go func() { defer all.Done(); must(db.Get(t.Context(), "k")) }()
+		all.Go(func() { must(db.Get(t.Context(), "k")) })
 	}
 	eventually(t, func() string { return "two calls are not under way" }, func() bool { return open.Load() == 2 })
 	_, err := db.Set(withLateTimeout(100*time.Millisecond), "k", nil)

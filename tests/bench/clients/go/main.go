@@ -93,13 +93,11 @@ func repeat(count int64, parallel int, call func()) {
 	var begun atomic.Int64
 	var all sync.WaitGroup
 	for range parallel {
-		all.Add(1)
-		go func() {
-			defer all.Done()
+		all.Go(func() {
 			for begun.Add(1) <= count {
 				call()
 			}
-		}()
+		})
 	}
 	all.Wait()
 }
