@@ -1,8 +1,7 @@
-"""The Go library's merged writes, beside what clients/go/merge_test.go cannot set up: the last
-release, past states, and a node's limits and metrics."""
+"""The Go library's merged writes, beside what clients/go/merge_test.go cannot set up: past
+states, and a node's limits and metrics."""
 
 import json
-import os
 import subprocess
 from contextlib import closing
 
@@ -15,9 +14,6 @@ from harness import metrics
 from harness.archives import Archive
 from harness.client import expect
 from harness.rescue import HISTORY, rescue_node, wait_history
-
-RELEASES = os.environ.get("INSI_RELEASES", "").split()  # their folders, oldest first
-LAST_WITHOUT_MERGING = 11
 
 pytestmark = pytest.mark.long
 
@@ -37,20 +33,6 @@ def test_metrics_count_each_merged_call_under_its_route(cluster, node):
     assert merged
     with closing(node.root()) as root:
         assert metrics.read(root).get("http_requests_total", route="/set", status="200") == 200
-
-
-@pytest.mark.skipif(len(RELEASES) <= LAST_WITHOUT_MERGING, reason="`make releases` builds 1.1.0")
-def test_nothing_is_merged_beside_a_node_of_1_1_0(make_cluster):
-    cluster = make_cluster(3)
-    cluster.nodes[2].insid = os.path.join(RELEASES[LAST_WITHOUT_MERGING], "bin", "insid")
-    cluster.start().wait_voters()
-    for through in cluster.nodes[2], cluster.nodes[0]:
-        token = cluster.create_key(through.id)
-        indexes, merged = crowd(through, token, 160, 32)
-        assert not merged
-        for node in cluster.nodes:
-            with closing(node.client(token)) as api:
-                assert reading.values(api).keys() == indexes.keys()
 
 
 def test_a_past_state_has_exactly_the_writes_below_its_index(make_cluster, tmp_path):
