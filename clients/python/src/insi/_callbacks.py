@@ -2,13 +2,21 @@
 
 import concurrent.futures
 import inspect
+import sys
 from collections.abc import Callable
+from types import AsyncGeneratorType, GeneratorType
 from typing import Any
 
 from ._net.runtime import Runtime
 
 EXITS = (SystemExit, KeyboardInterrupt)
 """These end a background task. Any other exception of the user's code fails only that call."""
+
+_AS_TEXT: dict[str, Any] = {}  # an annotation may name what only a type checker imports
+if sys.version_info >= (3, 14):
+    from annotationlib import Format
+
+    _AS_TEXT["annotation_format"] = Format.STRING
 
 
 def check_callback(name: str, function: Callable[..., object], *parameters: str) -> None:
@@ -18,7 +26,7 @@ def check_callback(name: str, function: Callable[..., object], *parameters: str)
     if not callable(function):
         raise TypeError(f"{name} is not a callable: {function!r}")
     try:
-        signature = inspect.signature(function, follow_wrapped=False)
+        signature = inspect.signature(function, follow_wrapped=False, **_AS_TEXT)
     except (TypeError, ValueError):  # some built-in functions and mocks have none
         return
     try:
@@ -36,6 +44,15 @@ async def run_callback(runtime: Runtime, function: Callable[..., object], *argum
             result = await runtime.offload(result.result)
         elif inspect.isawaitable(result):
             result = await runtime.resolve(result)
-        elif inspect.isgenerator(result) or inspect.isasyncgen(result):
-            raise TypeError("the function has returned a generator, whose code has not run")
+        elif _is_lazy(result):
+            kind = type(result).__name__
+            raise TypeError(f"the function has returned a lazy {kind}, whose code has not run")
     return result
+
+
+def _is_lazy(result: object) -> bool:
+    """Other iterators pass: a database's cursor is one, but its statement has run."""
+    return (
+        isinstance(result, GeneratorType | AsyncGeneratorType | map | filter | zip | enumerate)
+        or type(result).__module__ == "itertools"
+    )
