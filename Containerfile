@@ -6,6 +6,8 @@
 ARG BASE=docker.io/library/debian:12-slim
 
 FROM $BASE AS build
+# Debian has no GCC 16.
+ENV CC=clang-22
 WORKDIR /src
 COPY Makefile ./
 COPY packaging/deps.sh packaging/source.sh packaging/

@@ -11,7 +11,7 @@ CC      := gcc
 endif
 processor = $(firstword $(subst -, ,$(1)))
 ifneq ($(call processor,$(shell $(CC) -dumpmachine 2>/dev/null) $(MAKE_HOST)),$(call processor,$(MAKE_HOST)))
-CC_FOR_BUILD ?= cc
+CC_FOR_BUILD ?= $(or $(filter clang%,$(CC)),cc)
 endif
 Q       := $(if $(V),,@)
 # All cores, unless -j says otherwise. What is to be removed first must not be built meanwhile.
@@ -22,20 +22,19 @@ say      = $(if $(V),,@printf '  %-7s %s\n' $(1) $(2))
 
 # ---- dependencies: Debian packages ------------------------------------------------------------
 # Debian 13 has no h2o. The alternative is what unpacking its source needs.
-DEPS_BUILD := gcc make pkg-config libc6-dev libnng-dev liblmdb-dev libmsgpack-dev libwslay-dev \
-	libyaml-dev libssl-dev libjansson-dev libisal-dev libcurl4-openssl-dev libnghttp2-dev \
-	'libh2o-evloop-dev|patch,xz-utils'
-DEPS_TEST  := libcriterion-dev python3 python3-pytest python3-pytest-xdist python3-pytest-timeout \
-	python3-yaml python3-websockets curl iproute2 nftables e2fsprogs procps lmdb-utils openssl \
-	adduser jq
+# Nor has Debian 12 or 13 GCC 16, but both have clang 22.
+DEPS_BUILD := $(filter clang-22,$(CC)) binutils make pkg-config libc6-dev libnng-dev liblmdb-dev \
+	libmsgpack-dev libwslay-dev libyaml-dev libssl-dev libjansson-dev libisal-dev \
+	libcurl4-openssl-dev libnghttp2-dev 'libh2o-evloop-dev|patch,xz-utils'
+DEPS_TEST  := libcriterion-dev curl iproute2 nftables e2fsprogs procps lmdb-utils openssl adduser jq
 DEPS_DEB   := dpkg-dev
 DEPS_MORE  := chromium prometheus prometheus-alertmanager haproxy zsh debootstrap rclone
-DEPS_CHECK := clang-format clang-tidy cppcheck node-typescript libasan8 libubsan1 shellcheck \
-	python3-venv
-DEPS_CLIENTS := python3-venv git chromium redis-server $(if $(shell command -v npm),,npm)
+DEPS_CHECK := clang-format-22 clang-tidy-22 cppcheck node-typescript shellcheck \
+	$(if $(filter clang-22,$(CC)),libclang-rt-22-dev)
+DEPS_CLIENTS := git chromium redis-server
 DEPS_OTHER := ruby-railties ruby-activejob ruby-activerecord ruby-sqlite3 puma rubocop shellcheck \
 	php-laravel-framework php-cli php-curl php-sqlite3 php-redis php-codesniffer redis-server
-DEPS_FUZZ  := clang libclang-rt-dev
+DEPS_FUZZ  := clang-22 libclang-rt-22-dev
 DEPS_BENCH := wrk redis-server nats-server
 
 comma := ,
@@ -71,10 +70,9 @@ INCLUDES := $(patsubst -I%,-isystem %,$(if $(LIB_H2O),-I$(H2O)/include) $(if $(L
 	$(call pkg,--cflags-only-I $(LIBRARIES)) $(call pkg,--cflags-only-I criterion))
 
 # What packaging/deps.sh looks for on any system. NNG and wslay have no files for pkg-config.
-NEEDS_BUILD := $(firstword $(CC)) $(firstword $(PKG_CONFIG)) $(LIBRARIES:%=%.pc) nng/nng.h \
-	wslay/wslay.h $(if $(BUILT_IN),patch xz)
-NEEDS_TEST  := criterion.pc pytest.py xdist.py pytest_timeout.py yaml.py websockets.py curl \
-	openssl mdb_stat
+NEEDS_BUILD := $(firstword $(PKG_CONFIG)) $(LIBRARIES:%=%.pc) nng/nng.h wslay/wslay.h \
+	$(if $(BUILT_IN),patch xz)
+NEEDS_TEST  := criterion.pc curl openssl mdb_stat
 
 # ---- flags ------------------------------------------------------------------------------------
 # Another compiler has other warnings, so they are errors only in our checks.
@@ -90,11 +88,14 @@ accepted = $(foreach flag,$(1),\
 HARD := $(strip -fstack-protector-strong \
 	$(call accepted,-fstack-clash-protection -fcf-protection -mbranch-protection=standard) -fPIE \
 	$(call accepted,-ftrivial-auto-var-init=zero))
-OPT  := $(if $(SAN),-O1 -g1,-O2 -g -D_FORTIFY_SOURCE=2) -fno-omit-frame-pointer -fno-strict-aliasing
+OPT  := $(if $(SAN),-O1 -g1,-O2 -g -D_FORTIFY_SOURCE=3) -fno-omit-frame-pointer -fno-strict-aliasing
 SANF := $(if $(SAN),-fsanitize=address$(comma)undefined -fno-sanitize-recover=undefined)
+# The code relies on initializers that zero a whole union. clang does so unasked.
+ZERO := $(strip $(call accepted,-fzero-init-padding-bits=all))
+STD  := -std=gnu23 -D_GNU_SOURCE
 # h2o's pkg-config file names no flags; without this its headers ask for libuv.
-CPPFLAGS_ALL := -std=gnu17 -D_GNU_SOURCE -DH2O_USE_LIBUV=0 -I. $(INCLUDES) $(CPPFLAGS)
-CFLAGS_ALL   := $(OPT) $(HARD) $(WARN) $(SANF) $(CFLAGS)
+CPPFLAGS_ALL := $(STD) -DH2O_USE_LIBUV=0 -I. $(INCLUDES) $(CPPFLAGS)
+CFLAGS_ALL   := $(OPT) $(ZERO) $(HARD) $(WARN) $(SANF) $(CFLAGS)
 LDFLAGS_ALL  := -pie -Wl,-z,relro,-z,now -Wl,--as-needed $(SANF) $(LDFLAGS)
 
 # ---- sources ----------------------------------------------------------------------------------
@@ -178,7 +179,8 @@ help-all:
 
 ## make               build/insid, build/insic and the workers in build/libexec
 ##                    BUILD=folder  SAN=1 (AddressSanitizer, UBSan)  V=1 (print commands)
-##                    CC=  CPPFLAGS=  CFLAGS=  LDFLAGS=  PKG_CONFIG=  WERROR=1 (warnings are errors)
+##                    CC=clang-22 (where GCC 16 is missing)
+##                    CPPFLAGS=  CFLAGS=  LDFLAGS=  PKG_CONFIG=  WERROR=1 (warnings are errors)
 ##                    H2O_SRC=folder (h2o's source, where the system has no h2o and apt no mirror)
 ##                    LMDB_SRC=folder (the same for LMDB 0.9, where the system has only 1.x)
 ##                    CC_FOR_BUILD=cc (this machine's compiler, if CC is for another processor)
@@ -211,7 +213,9 @@ SOURCES  := $(foreach folder,base ipc shm procs/* insid-supervisor insic tests,$
 RECIPES  := Makefile $(wildcard tests/tests.mk tests/bench/bench.mk)
 quoted = '$(subst ','\'',$(1))'
 stamp = @mkdir -p $(@D); echo $(quoted) | cmp -s - $@ || echo $(quoted) >$@
-$(BUILD)/needs.ok: Makefile
+$(BUILD)/compiler: FORCE
+	$(call stamp,$(CC))
+$(BUILD)/needs.ok: Makefile $(BUILD)/compiler
 	$(call check_needs,$(NEEDS_BUILD))
 	@mkdir -p $(@D) && touch $@
 $(BUILD)/flags: FORCE | $(BUILD)/needs.ok $(UNPACKED)
@@ -250,7 +254,7 @@ $(1)-library: $(3:.c=.o)
 	$$(Q)rm -f $(BUILD)/$(1)/lib$(1).a && $$(AR) rcsD $(BUILD)/$(1)/lib$(1).a $$^
 $(3:.c=.o): %.o: %.c $(BUILD)/flags
 	$$(call say,CC,$$<)
-	$$(Q)$$(CC) $$(CPPFLAGS_ALL) $(4:%=-I%) $$(OPT) $$(HARD) -w $$(CFLAGS) -c -o $$@ $$<
+	$$(Q)$$(CC) $$(CPPFLAGS_ALL) $(4:%=-I%) $$(OPT) $$(ZERO) $$(HARD) -w $$(CFLAGS) -c -o $$@ $$<
 endef
 ifdef LIB_H2O
 H2O_FILES := $(wildcard $(addprefix $(H2O)/,deps/cloexec/cloexec.c deps/libgkc/gkc.c \
@@ -297,14 +301,14 @@ ifdef CC_FOR_BUILD
 $(BUILD)/openapi/convert: packaging/openapi_json.c base/version.h Makefile
 	@mkdir -p $(@D)
 	$(call say,LD,$@)
-	$(Q)$(CC_FOR_BUILD) -std=gnu17 -D_GNU_SOURCE -I. -o $@ $< -ljansson -lyaml
+	$(Q)$(CC_FOR_BUILD) $(STD) -I. -o $@ $< -ljansson -lyaml
 else
 $(eval $(call program,$(BUILD)/openapi/convert,packaging/openapi_json.c,,$(SYS_JSON) $(SYS_BASE)))
 endif
 
 -include $(PARTS)
 # These folders hold other trees. The rules of an earlier release would make our objects look stale.
-OTHER_TREES := $(foreach folder,image releases released clients arm64 site-tools,\
+OTHER_TREES := $(foreach folder,image releases released clients arm64 site-tools python,\
 	-path $(BUILD)/$(folder) -prune -o)
 -include $(shell find $(BUILD) $(OTHER_TREES) -name '*.d' -type f -print 2>/dev/null)
 

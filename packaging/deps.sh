@@ -3,7 +3,7 @@
 #
 #   deps.sh install PACKAGE...   installs the missing Debian packages as root, or else names them
 #   deps.sh check NEED...        names what is missing, on any system. A need is a program, NAME.pc
-#                                (a library of pkg-config), a header, or MODULE.py
+#                                (a library of pkg-config) or a header. It checks CC first
 #   deps.sh mirrors              prints the Debian mirrors that this machine is set up with
 #   deps.sh unpack FOLDER ARCH PACKAGE...
 #                                fetches Debian packages and their dependencies, and unpacks them
@@ -81,9 +81,18 @@ is_there() {
     case $1 in
     *.pc) ${PKG_CONFIG:-pkg-config} --exists "${1%.pc}" ;;
     *.h) echo "#include <$1>" | ${CC:-cc} ${CPPFLAGS:-} -E - ;;
-    *.py) /usr/bin/python3 -c "import ${1%.py}" ;;
     *) command -v "$1" ;;
     esac >/dev/null 2>&1
+}
+
+# shellcheck disable=SC2086 # CC may hold options
+check_compiler() {
+    printf '#if __GNUC__ < 16 && __clang_major__ < 22\n#error\n#endif\n' |
+        ${CC:-cc} -E - >/dev/null 2>&1 && return
+    echo "INSI needs GCC 16 or clang 22, but '${CC:-cc}' is missing or older."
+    echo "Name such a compiler in CC. On Debian 12 and 13, this installs one:"
+    echo "  export CC=clang-22 && make deps-build"
+    return 1
 }
 
 check_needs() {
@@ -92,7 +101,6 @@ check_needs() {
         case $need in
         *.pc) echo "  the library ${need%.pc}, with its headers (pkg-config does not find it)" ;;
         *.h) echo "  the library ${need%/*}, with its headers ($need)" ;;
-        *.py) echo "  the module ${need%.py} of /usr/bin/python3" ;;
         *) echo "  the program $need" ;;
         esac
     done)
@@ -143,9 +151,11 @@ END
     mv -T "$state/root" "$folder"
 }
 
-# ldd does not show libgcc_s, which glibc loads when a thread calls pthread_exit.
+# ldd does not show libgcc_s, which glibc loads when a thread calls pthread_exit. The system's own
+# lies beside glibc; a compiler from elsewhere may have put another one first in the search path.
 print_libraries() {
-    loaded=$(LD_PRELOAD=libgcc_s.so.1 ldd "$@")
+    glibc=$(ldd "$1" | grep -o '/[^ ]*/libc\.so\.6')
+    loaded=$(LD_PRELOAD=$(dirname "$glibc")/libgcc_s.so.1 ldd "$@")
     if echo "$loaded" | grep 'not found' >&2; then return 1; fi
     echo "$loaded" | grep -o '/[^ ]* (0x' | cut -d ' ' -f 1 | sort -u
 }
@@ -161,7 +171,7 @@ action=$1
 shift
 case $action in
 install) install_packages "$@" >&2 ;;
-check) check_needs "$@" >&2 ;;
+check) check_compiler >&2 && check_needs "$@" >&2 ;;
 mirrors) print_mirrors ;;
 unpack) unpack_packages "$@" >&2 ;;
 libraries) print_libraries "$@" ;;

@@ -13,7 +13,7 @@ files=$work/files
 packaging/deb/build.sh "$files" "$make" >/dev/null
 packaging/tarball.sh "$files" "$make" >/dev/null
 
-/usr/bin/python3 -m venv "$work/venv"
+python3 -m venv "$work/venv"
 "$work/venv/bin/pip" wheel --quiet --no-deps --wheel-dir "$files" ./clients/python
 
 # Packing recompiles the library, which programs may be using in this checkout. So it gets a copy.

@@ -83,7 +83,7 @@ tarball: deps-build
 	$(Q)packaging/tarball.sh $(TARBALL) $(MAKE)
 
 deps-dist:
-	$(call install_missing,$(DEPS_BUILD) $(DEPS_DEB) python3-venv $(if $(shell command -v npm),,npm))
+	$(call install_missing,$(DEPS_BUILD) $(DEPS_DEB))
 ## make dist          the package, the tarball and the three client libraries, with SHA256SUMS
 ##                    (DIST=build/dist; needs Node.js 26, and downloads the libraries' build tools)
 DIST ?= $(BUILD)/dist

@@ -2,7 +2,8 @@
 # Tries this source tree on a bare Debian 13, which debootstrap makes from this machine's mirror.
 # It runs the README's two commands, and builds, installs and purges the package.
 #
-# Needs root. All mounts and processes live in namespaces, which end before the tree is removed.
+# Needs root, and the venv that make names in INSI_TEST_VENV. All mounts and processes live in
+# namespaces, which end before the tree is removed.
 set -eu
 cd "$(dirname "$0")/.."
 tree=${1:-}
@@ -29,6 +30,7 @@ inside() {
     echo "+ $1"
     ${launcher:-} unshare --mount sh -ec 'cd "$0"; pivot_root . mnt; umount -l /mnt; exec "$@"' \
         "$tree" env -i -C /root/insi HOME=/root LANG=C.UTF-8 WERROR="${WERROR:-}" \
+        CC=clang-22 INSI_TEST_VENV="$INSI_TEST_VENV" \
         PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive http_proxy="${http_proxy:-}" \
         https_proxy="${https_proxy:-}" no_proxy="${no_proxy:-}" sh -ec "$1" </dev/null
 }
@@ -46,7 +48,13 @@ make_tree() {
     mkdir "$tree/root/insi"
     tar -c --sparse --anchored --exclude=./.git --exclude='./build*' --exclude=./insi-data . |
         tar -x -C "$tree/root/insi"
-    inside 'apt-get install -qq -y make >/dev/null'
+    # Debian 13 has no Python 3.15, so the tests get this machine's.
+    python=$("$INSI_TEST_VENV/bin/python" -c 'import sys; print(sys.base_prefix)')
+    for folder in "$python" "$INSI_TEST_VENV"; do
+        mount --mkdir --bind "$folder" "$tree$folder"
+    done
+    inside 'apt-get install -qq -y make gcc >/dev/null'
+    inside 'CC=gcc make 2>&1 | grep CC=clang-22'
 }
 
 # The tree shares this machine's network, so its nodes get a loopback address of their own.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Runs targets of make one after the other, also after a failure, and reports what they took.
 
     stages.py run FOLDER [--resume] [--only NAME]... [--make COMMAND] [PART:] STAGE...

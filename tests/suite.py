@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Runs one suite of tests, and prints one line for it. tests.mk calls this for every suite.
 
     suite.py FOLDER criterion NAME PROGRAM [ARGUMENT...]

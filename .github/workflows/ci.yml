@@ -37,7 +37,9 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: node:20-bookworm # Debian 12, as root
+      image: node:26-bookworm # Debian 12, as root
+      env:
+        CC: clang-22 # Debian has no GCC 16; make installs this one
       # Tests create namespaces and mounts, leave orphans to be reaped, and keep nodes in /dev/shm.
       options: --privileged --init --tmpfs /dev/shm:exec,size=10g
       volumes:
@@ -47,10 +49,17 @@ jobs:
         with:
           fetch-depth: 0 # the upgrade tests build earlier releases
           persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: clients/go/go.mod
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - run: |
+          micromamba create --yes --prefix /opt/python --channel conda-forge \
+            "python=$(cat .python-version)"
+          ln -s /opt/python/bin/python3* /usr/local/bin
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update
       - run: ${{ matrix.command }}

@@ -18,7 +18,7 @@
 #define BACKUP_READ_BYTES (1u << 20)
 #define BACKUP_MANIFEST_BYTES (1u << 20) /* far more than any release writes */
 
-static const uint8_t backup_magic[BACKUP_MAGIC_BYTES] = "INSIBAK\n"; /* without the NUL */
+[[gnu::nonstring]] static const uint8_t backup_magic[BACKUP_MAGIC_BYTES] = "INSIBAK\n";
 
 void backup_file_name(char out[BACKUP_NAME_BYTES], unsigned file)
 {

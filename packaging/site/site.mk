@@ -3,11 +3,7 @@
 SITE       := $(abspath $(BUILD))/site
 SITE_TOOLS := $(abspath $(BUILD))/site-tools
 SITE_ENV   := SITE_OPENAPI=$(abspath $(OPENAPI_JSON)) SITE_TYPESCRIPT=$(SITE_TOOLS)/typescript \
-	SITE_MKDOCS=$(SITE_TOOLS)/python/bin/mkdocs
-
-$(SITE_TOOLS)/python/installed: packaging/site/requirements.txt | $(UV)
-	$(call venv,/usr/bin/python3,-r $<) && touch $@
-lint-clients-python: $(SITE_TOOLS)/python/installed
+	SITE_MKDOCS=$(VENV)/bin/mkdocs
 
 $(SITE_TOOLS)/node_modules/.package-lock.json: $(wildcard packaging/site/package*.json)
 	$(Q)mkdir -p $(SITE_TOOLS) && cp $^ $(SITE_TOOLS)
@@ -21,9 +17,9 @@ $(SITE_TOOLS)/typescript/README.md: $(SITE_TOOLS)/node_modules/.package-lock.jso
 .PHONY: site test-site
 ## make site          the manual with a search and the references of HTTP, Python and TypeScript,
 ##                    as static files in build/site (needs Node.js 26, and installs the rest)
-site: $(SITE_TOOLS)/python/installed $(SITE_TOOLS)/typescript/README.md $(OPENAPI_JSON)
+site: $(VENV)/installed $(SITE_TOOLS)/typescript/README.md $(OPENAPI_JSON)
 	$(call say,MKDOCS,$(BUILD)/site)
-	$(Q)$(SITE_ENV) $(SITE_TOOLS)/python/bin/mkdocs build -f packaging/site/mkdocs.yml -d $(SITE)
+	$(Q)$(SITE_ENV) $(VENV)/bin/mkdocs build -f packaging/site/mkdocs.yml -d $(SITE)
 	@echo "To read it: python3 -m http.server --bind 127.0.0.1 --directory $(BUILD)/site"
 
 ## make test-site     its search and its layout in Chromium, and that a broken link fails it

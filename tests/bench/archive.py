@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Measures an archiver's cost to three nodes, its lag, and the duration of a restore.
 
     make bench-archive BENCH_ARGS='[--only writes|restore] [--seconds N] [--connections N]'

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The numbers of docs/performance.md, measured on this machine: prints a table, leaves nothing.
 
     make bench                        all of it

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Draws the chart of docs/performance.md from the files that clients.py has written with --json.
 
 It also prints every row, those of scale.py too: the median and the range, rounded to two digits.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Compares the CPU time of a request, over a whole node, with that of another build.
 
     make released-build && python3 tests/bench/cost.py build/released/build [--rounds N]

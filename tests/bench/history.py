@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """What a history costs the writes of one node, and how fast a rescue replays them.
 
     make bench-history BENCH_ARGS='[--only writes|rescue] [--seconds N]'

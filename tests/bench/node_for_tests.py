@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """What an application's tests wait for: prints a table.
 
     make bench-test

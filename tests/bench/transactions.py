@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """What transactions cost next to plain writes on this machine: prints a table, leaves nothing.
 
     make bench-transactions                   all of it

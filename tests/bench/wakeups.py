@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """How many threads one request wakes, and its CPU time, in every process: prints a table.
 
     make bench-wakeups

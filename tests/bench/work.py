@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """What a job costs `insic work`, with a command and with a route: prints a table.
 
     make bench-work

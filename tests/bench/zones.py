@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """What calls cost when the nodes are apart: prints tables, leaves nothing. Needs root.
 
     make bench-zones                        round trips of 1 and 10 ms, in about three minutes

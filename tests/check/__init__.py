@@ -10,4 +10,4 @@
     group_jobs.py     whether each event is a job of each of its consumer groups, exactly once
     random_history.py   histories that are right, and ways to spoil them
 
-    PYTHONPATH=tests /usr/bin/python3 -m check history.jsonl     judges a recorded history again"""
+    PYTHONPATH=tests build/python/bin/python -m check history.jsonl     judges a recorded history again"""

@@ -78,7 +78,7 @@ def project(dist, tmp_path_factory):
     manual = Path(binaries.SOURCE, "docs/operations/install.md").read_text()
     pip, npm, tar = re.findall(r"(?m)^\| (?:Python|TypeScript|Go) \| `(.*?)`", manual)
 
-    run(f"/usr/bin/python3 -m venv venv; . venv/bin/activate; {pip}", folder)
+    run(f"python3 -m venv venv; . venv/bin/activate; {pip}", folder)
     assert "script" not in run(f"{npm} --no-audit", folder)
     replace = scripts("../clients/go/README.md")[0]
     replace = replace.replace("/path/to/insi/clients/go", f"./insi-go-{VERSION}")

@@ -4,6 +4,7 @@ import glob
 import os
 import shutil
 import subprocess
+import sys
 
 import pytest
 
@@ -12,11 +13,10 @@ from harness.certificates import Authority
 from system.cluster.test_load_balancer import HAPROXY, front  # noqa: F401 - a fixture
 
 LIBRARY = os.path.join(binaries.SOURCE, "clients/python")
-# `make deps-clients-python` makes this environment.
-VENV = os.environ.get("INSI_TEST_VENV") or os.path.join(binaries.SOURCE, "build/clients/python")
+VENV = os.environ.get("INSI_TEST_VENV", sys.prefix)
 PYTHON = os.path.join(VENV, "bin/python")
 OFFLINE = ["--no-index", "--no-deps", "--no-build-isolation", "-q"]
-OPTIONS = ["-q", "-p", "no:cacheprovider", "-W", "error"]
+OPTIONS = ["-q", "-p", "no:cacheprovider", "--disable-plugin-autoload", "-W", "error"]
 
 pytestmark = pytest.mark.timeout(600)  # a test runs a whole suite
 
@@ -38,7 +38,7 @@ def run(shared, token, tmp_path):
 @pytest.mark.slow
 def test_djangos_own_tests_pass(run, node_in_memory):
     suite = f"{LIBRARY}/tests/django_suite.py"
-    output = run(PYTHON, suite, PYTHONPATH=f"{VENV}/tests", **node_in_memory)
+    output = run(PYTHON, suite, PYTHONPATH=f"{VENV}/sources/django/tests", **node_in_memory)
     assert "OK (skipped=3)" in output
 
 

@@ -12,7 +12,6 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 import griffe
@@ -22,7 +21,6 @@ from harness import binaries
 
 RELEASED = Path(os.environ["INSI_TEST_RELEASED"])
 TODAY = Path(binaries.SOURCE)
-TOOLS = Path(sys.executable).parent
 OPENAPI = "procs/gateway/api/openapi.yaml"
 
 # What the reference documents. Other tests compare the reference with the programs.
@@ -66,8 +64,8 @@ def python(old, new):
 
 def go(old, new):
     for name, tree in ("old", old), ("new", new):
-        run(TOOLS / "apidiff", "-w", Path(name).resolve(), ".", cwd=tree / "clients/go")
-    changes = run(TOOLS / "apidiff", "-incompatible", "old", "new").splitlines()
+        run("apidiff", "-w", Path(name).resolve(), ".", cwd=tree / "clients/go")
+    changes = run("apidiff", "-incompatible", "old", "new").splitlines()
     return [change for change in changes if not change.startswith("- Version: value changed")]
 
 
@@ -83,7 +81,7 @@ def openapi_of(tree):
 def http(old, new):
     for name, tree in ("old.json", old), ("new.json", new):
         Path(name).write_text(openapi_of(tree))
-    changes = json.loads(run(TOOLS / "oasdiff", "breaking", "-f", "json", "old.json", "new.json"))
+    changes = json.loads(run("oasdiff", "breaking", "-f", "json", "old.json", "new.json"))
     return [
         f"{change['path']}: {change['text']}"
         for change in changes

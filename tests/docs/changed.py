@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Prints the C sources whose code differs from a commit, for the linters.
 
     changed.py COMMIT

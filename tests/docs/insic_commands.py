@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Prints docs/reference/insic-commands.md, which is the help of insic as a page.
 
     insic_commands.py INSIC

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The rules of CONTRIBUTING.md for C files that no linter knows: banners, errors, h2o.
 
 python3 tests/docs/rules.py [PATH...]    prints one line for each finding; status 1 if there is any

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Programs write through the libraries at full rate, for more than twice the time for which the
 cluster remembers anything. Three nodes have default settings and 64 MiB of tmpfs each (as root).
 

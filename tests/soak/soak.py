@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Fills, changes, deletes and expires data on real nodes for as long as told, with snapshots all the
 time, and fails when a node's files take more than docs/operations/capacity.md promises at any moment.
 

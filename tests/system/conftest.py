@@ -14,6 +14,9 @@ from harness.console import Console
 from harness.tenants import Tenant
 from insic_tool import Tool
 
+for variable in "INSI_ENDPOINT", "INSI_API_KEY":  # no test may reach the user's own cluster
+    os.environ.pop(variable, None)
+
 FAILED = pytest.StashKey()
 CLUSTERS = pytest.StashKey()
 MODULE_FIXTURES = {"copy_sides", "turns", "arena", "machine", "archive"}

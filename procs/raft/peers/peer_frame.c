@@ -7,7 +7,7 @@
 
 #define PEER_KEY_LABEL "insi peers v1" /* other keys are derived from the same secret */
 
-static const uint8_t peer_magic[8] = "INSIPEER";
+[[gnu::nonstring]] static const uint8_t peer_magic[8] = "INSIPEER";
 
 /* offsets in the head */
 enum {

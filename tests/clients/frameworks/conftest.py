@@ -10,11 +10,8 @@ from insi._adapters.object_cache import ObjectCache
 from fake_server import Answer
 from harness.wait import until
 
-from . import pidfd
-
 PATIENCE = 60
 
-pidfd.install()
 os.environ["DJANGO_SETTINGS_MODULE"] = "frameworks.settings"
 django.setup()
 

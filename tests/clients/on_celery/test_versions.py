@@ -9,9 +9,7 @@ OLDER = Path(sys.prefix) / "older"  # `make test-celery` installs them there
 SHORT = "fires_once or failed_part or no_import or a_query or never_shows and query"
 SHORT += " or kills_only_one and gevent or fails_visibly"
 MOST = "not (never_shows and options)"  # only 5.7 hides the tokens of several backend URLs
-# 5.3 has no worker_disable_prefetch, and with gevent it sends no acks during a shutdown.
-MOST_OF_OLDEST = f"{MOST} and not without_prefetch and not (warm_shutdown and gevent)"
-MOST_OF_OLDEST += " and not after_a_flush"  # its pool then forgets even the tasks that run
+MOST_OF_OLDEST = f"{MOST} and not without_prefetch"  # 5.5 has no worker_disable_prefetch
 
 
 @pytest.mark.slow
@@ -19,8 +17,8 @@ MOST_OF_OLDEST += " and not after_a_flush"  # its pool then forgets even the tas
 @pytest.mark.parametrize(
     ("version", "tests"),
     [
-        pytest.param("5.3", SHORT, id="5.3"),
-        pytest.param("5.3", MOST_OF_OLDEST, id="5.3-long", marks=pytest.mark.long),
+        pytest.param("5.5", SHORT, id="5.5"),
+        pytest.param("5.5", MOST_OF_OLDEST, id="5.5-long", marks=pytest.mark.long),
         pytest.param("5.6", MOST, id="5.6-long", marks=pytest.mark.long),
     ],
 )

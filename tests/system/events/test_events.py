@@ -1,4 +1,4 @@
-"""Events with clients that others wrote: Debian's python3-websockets for WebSockets, curl for streams
+"""Events with clients that others wrote: the package websockets for WebSockets, curl for streams
 of Server-Sent Events."""
 
 import asyncio

@@ -1,5 +1,6 @@
 """Processes as /proc shows them, held by pidfd so that a pid used again is never mistaken."""
 
+import ctypes
 import glob
 import os
 import select
@@ -8,11 +9,21 @@ import time
 
 from .wait import until
 
+GLIBC = ctypes.CDLL(None, use_errno=True)
+
+
+def libc(name, *arguments):
+    """Calls a function of glibc. Portable builds of Python lack some, such as pidfd_open."""
+    result = getattr(GLIBC, name)(*arguments)
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result
+
 
 class Process:
     def __init__(self, pid):
         self.pid = pid
-        self.fd = os.pidfd_open(pid)
+        self.fd = libc("pidfd_open", pid, 0)
 
     def __del__(self):
         self.close()
@@ -25,7 +36,7 @@ class Process:
     def signal(self, number):
         """After SIGSTOP, waits for the stop: all threads run on until one has taken the signal."""
         try:
-            signal.pidfd_send_signal(self.fd, number)
+            libc("pidfd_send_signal", self.fd, number, None, 0)
         except ProcessLookupError:
             return
         if number == signal.SIGSTOP:

@@ -1,4 +1,4 @@
-"""Subscribers as applications have them: Debian's python3-websockets for WebSockets, curl for
+"""Subscribers as applications have them: the package websockets for WebSockets, curl for
 Server-Sent Events. Each remembers every frame that came, and how the end came. None of them
 connects again by itself but Follower, which goes on behind the last event that it has seen."""
 
@@ -11,7 +11,7 @@ import threading
 import time
 
 import websockets.exceptions
-from websockets.legacy.client import connect  # the same in Debian 12 and 13
+from websockets.legacy.client import connect
 
 from .client import BASE, query
 from .wait import WAIT_SECONDS, Timeout

@@ -3,13 +3,12 @@ of six clients (`make test-production`)."""
 
 import os
 import subprocess
-from pathlib import Path
+import sys
 
 import pytest
 
 from harness import binaries
 
-PYTHON = Path(binaries.BUILD, "clients/python3.13/bin/python")
 SOURCES = {
     "get.py": """import ssl, sys, urllib.request
 context = ssl.create_default_context(cafile="ca.crt")
@@ -30,7 +29,7 @@ func main() {
 # Each trusts the CA in its usual way, and prints the response from $URL.
 CLIENTS = {
     "curl": "curl -sS --cacert ca.crt $URL",
-    "Python 3.13": f"{PYTHON} get.py $URL",
+    "Python": f"{sys.executable} get.py $URL",
     "Node.js": "NODE_EXTRA_CA_CERTS=ca.crt node get.mjs $URL",
     "Go": "SSL_CERT_FILE=ca.crt go run get.go $URL",
     "Java": """rm -f trusted

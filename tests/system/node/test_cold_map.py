@@ -1,5 +1,6 @@
 """If storage's map is not in the page cache, the disk reads the pages of many keys together."""
 
+import ctypes
 import errno
 import http.client
 import json
@@ -12,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import disk, maps
+from harness import disk, maps, processes
 from harness.client import BASE, expect
 from harness.settings import PATIENT
 
@@ -32,8 +33,10 @@ def fill(root, kind):
 
 
 def skip_without_nowait(file):
+    byte, rwf_nowait = ctypes.c_char(), 8
+    vector = (ctypes.c_size_t * 2)(ctypes.addressof(byte), 1)
     try:
-        os.preadv(file.fileno(), [bytearray(1)], 0, os.RWF_NOWAIT)
+        processes.libc("preadv2", file.fileno(), vector, 1, ctypes.c_long(0), rwf_nowait)
     except OSError as error:
         if error.errno == errno.EOPNOTSUPP:
             pytest.skip("nothing is prefetched on this file system: set INSI_TEST_TMP to another")

@@ -220,3 +220,26 @@ Test(path, nodes_of_one_file_share_no_folder)
     config.data_dir = long_dir;
     cr_assert_eq(path_of_node(&a, &config, "n0"), E_TOO_LARGE);
 }
+
+[[gnu::noinline]] static void soil_the_stack(void)
+{
+    volatile uint8_t bytes[512];
+    for (size_t i = 0; i < sizeof(bytes); i++)
+        bytes[i] = 0xff;
+}
+
+[[gnu::noinline]] static uint64_t rest_of_a_union(void)
+{
+    volatile union {
+        uint8_t first;
+        uint64_t all[4];
+    } value = {.first = 1};
+    return value.all[3];
+}
+
+/* C does not promise this, so the Makefile asks the compiler for it. */
+Test(compiler, an_initializer_zeroes_a_whole_union)
+{
+    soil_the_stack();
+    cr_assert_eq(rest_of_a_union(), 0);
+}
