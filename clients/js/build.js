@@ -5,12 +5,15 @@ import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 
+// The package "typescript" is release 6, because typescript-eslint needs its API.
+const TSC = "node_modules/typescript-7/bin/tsc";
+
 const RELATIVE_IMPORT = /"\.\.?\/(?:\w+\/)*([\w.-]+\.js)"/g;
 
 /** Compiles into one flat folder, because programs serve its files to browsers by their names. */
 function compile(folder, ...options) {
   const nested = join(folder, "nested");
-  const tsc = ["node_modules/typescript/bin/tsc", "-p", "tsconfig.build.json", "--outDir", nested];
+  const tsc = [TSC, "-p", "tsconfig.build.json", "--outDir", nested];
   const { status } = spawnSync(process.execPath, [...tsc, ...options], { stdio: "inherit" });
   if (status !== 0) process.exit(1);
   for (const path of readdirSync(nested, { recursive: true })) {

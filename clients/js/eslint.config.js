@@ -26,4 +26,6 @@ export default defineConfig(
       "@typescript-eslint/restrict-template-expressions": ["error", { allowNumber: true }],
     },
   },
+  // With `as never`, a test passes what only JavaScript allows.
+  { files: ["**/*.test.ts"], rules: { "@typescript-eslint/no-unsafe-never": "off" } },
 );

@@ -188,6 +188,7 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
           if (!isEndpointRefusal(error) && !transport.mayPass(error)) throw error;
           transport.leave(exchange.node, error);
           const refusal = attempts.finalRefusal(transport.wasServed);
+          // eslint-disable-next-line @typescript-eslint/no-unsafe-never -- mayPass narrows too much
           if (refusal && !transport.mayPass(refusal)) throw refusal as InsiError;
           if (refusal && !isReported) transport.report(refusal, `stream ${withQuery(path, query)}`);
           isReported ||= refusal !== undefined;

@@ -41,7 +41,7 @@ export function onAbort(signal: AbortSignal, listener: () => void): () => void {
 
 /**
  * An AbortController that also aborts with its parents, until it is detached. AbortSignal.any
- * cannot be detached: in Node 20, each use leaves memory behind in a parent that lives on.
+ * cannot be detached, so a parent that lives on keeps each such signal that has a listener.
  */
 export class Scope extends AbortController {
   readonly #links: (() => void)[] = [];

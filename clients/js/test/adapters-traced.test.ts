@@ -2,8 +2,11 @@
 import { createServer } from "node:http";
 
 import { trace } from "@opentelemetry/api";
-import { InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
-import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
+import {
+  InMemorySpanExporter,
+  SimpleSpanProcessor,
+  TracerProvider,
+} from "@opentelemetry/sdk-trace";
 import { KeyvInsi } from "insi/keyv";
 import { tracing } from "insi/otel";
 import { createAdapter } from "insi/socket.io";
@@ -11,8 +14,9 @@ import { Server } from "socket.io";
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { client } from "./helpers.js";
+import { startSdk } from "./sdk.js";
 
-new NodeTracerProvider().register();
+startSdk();
 
 const inRequest = <Result>(task: () => Result) =>
   trace.getTracer("test").startActiveSpan("request", task);
@@ -50,8 +54,8 @@ test("the repetitions of a failed deletion", async () => {
 
 test("spans go to the provider that is given", async () => {
   const exporter = new InMemorySpanExporter();
-  const spanProcessors = [new SimpleSpanProcessor(exporter)];
-  const tracerProvider = new NodeTracerProvider({ spanProcessors });
+  const spanProcessors = [new SimpleSpanProcessor({ exporter })];
+  const tracerProvider = new TracerProvider({ spanProcessors });
   await client({ tracing: tracing({ tracerProvider }) }).publish("news", 1);
   await tracerProvider.forceFlush();
   expect(exporter.getFinishedSpans().map(({ name }) => name)).toEqual(["publish news"]);

@@ -167,7 +167,7 @@ describe("arguments", () => {
     const [db, stop] = [client(), new AbortController()];
     const queue = db.queue("harmless", { maxAttempts: Infinity });
     await queue.push("x", { delay: NaN });
-    await queue.work((_: Job, reason?: string) => stop.abort(reason), stop);
+    await queue.work((_, reason?: string) => stop.abort(reason), stop);
     expect(await queue.length("SIGTERM" as never)).toMatchObject({ ready: 0, leased: 0 });
     expect(warn.mock.calls.join()).toMatch(/Infinity.*NaN.*more parameters.*got: String/);
   });

@@ -1,11 +1,11 @@
 import { propagation, trace } from "@opentelemetry/api";
-import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
 import { tracing } from "insi/otel";
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { client } from "./helpers.js";
+import { startSdk } from "./sdk.js";
 
-new NodeTracerProvider().register({ propagator: null });
+startSdk({ propagates: false });
 
 function watchWarnings(): () => string {
   const warn = vi.spyOn(console, "warn").mockImplementation(() => undefined);

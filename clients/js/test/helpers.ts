@@ -34,7 +34,8 @@ export function latch(): [Promise<void>, () => void] {
 /** Lets the timers of exactly this many seconds fire at once, and counts those that have fired. */
 export function shortenTimers(seconds: number): { count: number } {
   const [fired, start] = [{ count: 0 }, globalThis.setTimeout];
-  const spy = vi.spyOn(globalThis, "setTimeout").mockImplementation((task, delay, ...rest) => {
+  const spy = vi.spyOn(globalThis, "setTimeout").mockImplementation((task, delay, ...more) => {
+    const rest: unknown[] = more;
     if (delay !== seconds * 1000) return start(task, delay, ...rest);
     return start(() => {
       fired.count++;

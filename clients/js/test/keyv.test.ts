@@ -4,8 +4,6 @@ import keyvTestSuite, { keyvIteratorTests } from "@keyv/test-suite";
 import { connect } from "insi";
 import { KeyvInsi } from "insi/keyv";
 import Keyv from "keyv";
-import Keyv50 from "keyv-5.0";
-import Keyv51 from "keyv-5.1";
 import * as vitest from "vitest";
 
 const { afterAll, afterEach, describe, expect, test } = vitest;
@@ -26,8 +24,9 @@ afterEach(async () => {
   await Promise.allSettled(requests.splice(0));
 });
 
-describe("Keyv's suite", () => keyvTestSuite(vitest, Keyv, store));
-describe("Keyv's suite for iterators", () => keyvIteratorTests(vitest, Keyv, store));
+// The suite has the types of Vitest 4.
+describe("Keyv's suite", () => keyvTestSuite(vitest as never, Keyv, store));
+describe("Keyv's suite for iterators", () => keyvIteratorTests(vitest as never, Keyv, store));
 
 test("an entry lasts for its ttl, and at most for maxTtl", async () => {
   const keyv = new Keyv({ store: new KeyvInsi({ client, maxTtl: 1000 }), namespace: "ttl" });
@@ -54,14 +53,6 @@ test("without maxTtl, only the cluster limits a ttl", async () => {
     expect(await keyv.set("k", 1, days * 86_400_000)).toBe(true);
     expect(((await client.cache.get("keyv/days/days:k"))?.ttl ?? 0) / 86_400).toBeCloseTo(kept);
   }
-});
-
-test.each([Keyv50, Keyv51])("Keyv 5.%# works, too", async (Old) => {
-  const keyv = new (Old as unknown as typeof Keyv)({ store: store(), namespace: "old" });
-  await keyv.set("k", 1);
-  expect(await keyv.get(["k", "none"])).toEqual([1, undefined]);
-  expect((await keyv.iterator?.(undefined).next())?.value).toEqual(["k", 1]);
-  expect(await keyv.delete("k")).toBe(true);
 });
 
 test("clear removes its own namespace and nothing else, also without Keyv's prefix", async () => {

@@ -3,9 +3,14 @@ import { Conflict, connect, Insufficient } from "insi";
 
 /** With SHOP_TRACING, the shop prints its spans. */
 async function startTracing() {
-  const sdk = await import("@opentelemetry/sdk-trace-node");
-  const spanProcessors = [new sdk.SimpleSpanProcessor(new sdk.ConsoleSpanExporter())];
-  new sdk.NodeTracerProvider({ spanProcessors }).register();
+  const { context, propagation, trace } = await import("@opentelemetry/api");
+  const { AsyncLocalStorageContextManager } = await import("@opentelemetry/context-async-hooks");
+  const { W3CTraceContextPropagator } = await import("@opentelemetry/core");
+  const sdk = await import("@opentelemetry/sdk-trace");
+  const printer = new sdk.SimpleSpanProcessor({ exporter: new sdk.ConsoleSpanExporter() });
+  context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+  propagation.setGlobalPropagator(new W3CTraceContextPropagator());
+  trace.setGlobalTracerProvider(new sdk.TracerProvider({ spanProcessors: [printer] }));
   return (await import("insi/otel")).tracing({ asChild: true });
 }
 

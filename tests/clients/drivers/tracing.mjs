@@ -3,14 +3,16 @@ import { createRequire } from "node:module";
 
 import { context, propagation, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import { HttpInstrumentation } from "@opentelemetry/instrumentation-http";
-import * as sdk from "@opentelemetry/sdk-trace-node";
+import * as sdk from "@opentelemetry/sdk-trace";
 import { tracing } from "insi/otel";
 
+import { startSdk } from "./node_modules/insi/test/sdk.ts";
+
 const exporter = new sdk.InMemorySpanExporter();
-const provider = new sdk.NodeTracerProvider({
-  spanProcessors: [new sdk.SimpleSpanProcessor(exporter)],
+const provider = new sdk.TracerProvider({
+  spanProcessors: [new sdk.SimpleSpanProcessor({ exporter })],
 });
-provider.register();
+startSdk({ provider });
 new HttpInstrumentation().setTracerProvider(provider);
 createRequire(import.meta.url)("http"); // An import alone would not patch it.
 

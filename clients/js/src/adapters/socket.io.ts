@@ -211,6 +211,7 @@ export function createAdapter(
     "the adapter for Socket.IO",
     others.client ? others : { ...others, onError },
   );
+  /* eslint-disable @typescript-eslint/no-unnecessary-condition -- JavaScript may pass null. */
   const report = (error: unknown) =>
     client.context.report(error, "Socket.IO", onError ?? undefined);
   const timing = timingOf(heartbeatInterval, heartbeatTimeout);

@@ -29,7 +29,7 @@ function suffixOfProcess(): string {
 let suffix: string | undefined;
 
 /** All workers of a process share the name, because one job can kill them all. */
-export function consumerName(label: string = hostAndProcess()): string {
+export function consumerName(label = hostAndProcess()): string {
   const size = typeof label === "string" ? new TextEncoder().encode(label).length : 0;
   if (size === 0 || size > LONGEST_LABEL) {
     throw new RangeError(`consumer must be a string of 1 to ${LONGEST_LABEL} bytes`);
