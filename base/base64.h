@@ -2,8 +2,6 @@
 #ifndef INSI_BASE_BASE64_H
 #define INSI_BASE_BASE64_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 
 /* How many characters stand for this many bytes. */
@@ -18,7 +16,7 @@ int base64_append(struct buf *out, struct slice bytes);
 bool base64_decode(struct slice text, uint8_t *to, size_t *len);
 
 /* base64url (section 5), without padding. */
-#define BASE64_URL_LEN(bytes) (((size_t)(bytes)*4 + 2) / 3)
+#define BASE64_URL_LEN(bytes) (((size_t)(bytes) * 4 + 2) / 3)
 /* Needs BASE64_LEN + 1 bytes. Returns BASE64_URL_LEN, and ends the text with a NUL. */
 size_t base64_url_encode(struct slice bytes, char *to);
 /* Like base64_decode, but `to` needs text.len + 3 bytes of its own. */

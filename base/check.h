@@ -6,7 +6,7 @@
 #ifndef INSI_BASE_CHECK_H
 #define INSI_BASE_CHECK_H
 
-_Noreturn void check_failed(const char *file, int line, const char *function, const char *what);
+[[noreturn]] void check_failed(const char *file, int line, const char *function, const char *what);
 
 #define CHECK(condition)                                                                           \
     ((condition) ? (void)0 : check_failed(__FILE__, __LINE__, __func__, #condition))

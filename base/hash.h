@@ -3,7 +3,6 @@
 #ifndef INSI_BASE_HASH_H
 #define INSI_BASE_HASH_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/slice.h"

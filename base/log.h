@@ -17,7 +17,6 @@
 #ifndef INSI_BASE_LOG_H
 #define INSI_BASE_LOG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define LOG_LINE_BYTES 2048

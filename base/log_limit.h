@@ -6,7 +6,6 @@
 #ifndef INSI_BASE_LOG_LIMIT_H
 #define INSI_BASE_LOG_LIMIT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct log_limit {

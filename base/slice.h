@@ -3,7 +3,6 @@
 #ifndef INSI_BASE_SLICE_H
 #define INSI_BASE_SLICE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <string.h>
 

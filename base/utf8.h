@@ -2,7 +2,6 @@
 #ifndef INSI_BASE_UTF8_H
 #define INSI_BASE_UTF8_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/slice.h"

@@ -3,7 +3,6 @@
 #ifndef INSI_SUPERVISOR_CHILD_H
 #define INSI_SUPERVISOR_CHILD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

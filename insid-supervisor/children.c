@@ -22,10 +22,7 @@ const struct child_limits children_limits = {
     .starts_max = 7, /* about 3 seconds, with the delays */
 };
 
-#define RULE(action_, next_)                                                                       \
-    {                                                                                              \
-        CHILD_ACTION_##action_, CHILD_STATE_##next_                                                \
-    }
+#define RULE(action_, next_) {CHILD_ACTION_##action_, CHILD_STATE_##next_}
 
 /* A combination that is not listed is NEVER. READY, ANSWER, HANGUP, YIELDED, RESTART and the end of
  * a process depend on the worker or an operator and may come at any time, so they are listed for

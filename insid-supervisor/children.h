@@ -15,7 +15,6 @@
 #ifndef INSI_SUPERVISOR_CHILDREN_H
 #define INSI_SUPERVISOR_CHILDREN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/model/proc.h"

@@ -14,7 +14,6 @@
 #ifndef INSI_SUPERVISOR_CONTROL_H
 #define INSI_SUPERVISOR_CONTROL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

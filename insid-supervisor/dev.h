@@ -3,7 +3,6 @@
 #ifndef INSI_SUPERVISOR_DEV_H
 #define INSI_SUPERVISOR_DEV_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/config/config.h"

@@ -6,7 +6,6 @@
 #ifndef INSI_SUPERVISOR_HOST_LIST_H
 #define INSI_SUPERVISOR_HOST_LIST_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/limits.h"

@@ -3,7 +3,6 @@
 #ifndef INSI_SUPERVISOR_NODE_H
 #define INSI_SUPERVISOR_NODE_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "base/config/node_paths.h"

@@ -2,7 +2,6 @@
 #ifndef INSI_SUPERVISOR_OPTIONS_H
 #define INSI_SUPERVISOR_OPTIONS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define OPTIONS_TRY "Try 'insid --help'."

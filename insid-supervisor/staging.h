@@ -10,7 +10,6 @@
 #define INSI_SUPERVISOR_STAGING_H
 
 #include <signal.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 struct staging {

@@ -9,7 +9,7 @@
 #include "ipc/command.h"
 #include "ipc/pack.h"
 
-_Static_assert(INSI_LEVEL <= COMMAND_LEVEL_MAX, "an entry can name every level");
+static_assert(INSI_LEVEL <= COMMAND_LEVEL_MAX, "an entry can name every level");
 
 /* The first bytes of every entry: an array of six, the version, and the mark of a 64-bit number.
  * The stamp after them can therefore be patched without decoding. */

@@ -6,8 +6,8 @@
 
 #define EVENT_LIST_BYTES ((size_t)EVENT_RECIPIENTS_MAX * EVENT_RECIPIENT_BYTES)
 
-_Static_assert(LIMIT_BODY_MAX + EVENT_LIST_BYTES + 4096 < LIMIT_ENTRY_BYTES,
-               "the largest EVENT is a message that a link takes");
+static_assert(LIMIT_BODY_MAX + EVENT_LIST_BYTES + 4096 < LIMIT_ENTRY_BYTES,
+              "the largest EVENT is a message that a link takes");
 
 static void field_subscriber(const struct fields *fields, uint64_t *number)
 {

@@ -7,8 +7,6 @@
 #ifndef INSI_IPC_HELPER_H
 #define INSI_IPC_HELPER_H
 
-#include <stdbool.h>
-
 #include "ipc/loop.h"
 
 struct helper_job {                       /* embedded by its owner */

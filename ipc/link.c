@@ -565,11 +565,11 @@ int link_attach(struct link *link, struct loop *loop)
 #define LINK_FRAME_HEAD_BYTES 5
 #define LINK_FRAME_HEAD 0xc6 /* msgpack bin with a length of four bytes */
 
-_Static_assert(LIMIT_BATCH_BYTES + LIMIT_ENTRY_BYTES + 4096 < LIMIT_MESSAGE_BYTES &&
-                   LIMIT_BATCH_BYTES + LIMIT_RESULT_BYTES + 4096 < LIMIT_MESSAGE_BYTES,
-               "a batch about to be closed and the largest message are not too large together");
-_Static_assert(LINK_QUEUE_BYTES / LIMIT_BATCH_BYTES + 4 < LINK_READY_BATCHES,
-               "every batch of a full queue has a place");
+static_assert(LIMIT_BATCH_BYTES + LIMIT_ENTRY_BYTES + 4096 < LIMIT_MESSAGE_BYTES &&
+                  LIMIT_BATCH_BYTES + LIMIT_RESULT_BYTES + 4096 < LIMIT_MESSAGE_BYTES,
+              "a batch about to be closed and the largest message are not too large together");
+static_assert(LINK_QUEUE_BYTES / LIMIT_BATCH_BYTES + 4 < LINK_READY_BATCHES,
+              "every batch of a full queue has a place");
 
 static void link_close_batch(struct link *link)
 {

@@ -20,7 +20,6 @@
 #ifndef INSI_IPC_LINK_H
 #define INSI_IPC_LINK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/model/proc.h"

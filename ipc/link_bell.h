@@ -18,7 +18,6 @@
 #ifndef INSI_IPC_LINK_BELL_H
 #define INSI_IPC_LINK_BELL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/un.h>
 

@@ -15,7 +15,6 @@
 #define INSI_IPC_LINK_STREAM_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include <nng/nng.h>

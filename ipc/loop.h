@@ -9,7 +9,6 @@
 #ifndef INSI_IPC_LOOP_H
 #define INSI_IPC_LOOP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct loop;

@@ -8,8 +8,6 @@
 #ifndef INSI_IPC_MSG_H
 #define INSI_IPC_MSG_H
 
-#include <stdbool.h>
-
 #include "base/model/proc.h"
 
 /* X(name, number, elements after the type, from, to) */

@@ -11,7 +11,6 @@
 #ifndef INSI_IPC_PACK_H
 #define INSI_IPC_PACK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "ipc/gather_buf.h"

@@ -3,7 +3,6 @@
  *
  * A YAML node and its aliases become one JSON value, so a component is known by its address. */
 #include <err.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -22,7 +22,7 @@
 
 void backup_file_name(char out[BACKUP_NAME_BYTES], unsigned file)
 {
-    _Static_assert(BACKUP_FILES == 1 + PROC_WORKER_COUNT, "each worker has a file");
+    static_assert(BACKUP_FILES == 1 + PROC_WORKER_COUNT, "each worker has a file");
     if (file == 0)
         snprintf(out, BACKUP_NAME_BYTES, "manifest");
     else
@@ -218,11 +218,9 @@ int backup_check_rest(struct backup_check *check, int fd,
 }
 
 #define BACKUP_PACKED(magic, format, command)                                                      \
-    {                                                                                              \
-        magic, sizeof(magic) - 1,                                                                  \
-            "is compressed with " format "; unpack it first, or pipe it from '" command            \
-            "' and give - as the file"                                                             \
-    }
+    {magic, sizeof(magic) - 1,                                                                     \
+     "is compressed with " format "; unpack it first, or pipe it from '" command                   \
+     "' and give - as the file"}
 
 /* Recognizes the common formats by their first bytes. NULL: it is none of them. */
 static const char *backup_compression_fault(const struct backup_check *check)

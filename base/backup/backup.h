@@ -11,8 +11,6 @@
 #ifndef INSI_BASE_BACKUP_BACKUP_H
 #define INSI_BASE_BACKUP_BACKUP_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 #include "base/hash.h"
 

@@ -11,7 +11,6 @@
 #ifndef INSI_BASE_CONFIG_H
 #define INSI_BASE_CONFIG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

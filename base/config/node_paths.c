@@ -37,7 +37,7 @@ static int path_of_pages(struct node_paths *out)
 
 static int path_of_maps(struct node_paths *out)
 {
-    char(*other)[PATH_BYTES] = out->other_maps;
+    char (*other)[PATH_BYTES] = out->other_maps;
     int error = path_set(out->values, out->data, "values");
     error = error != 0 ? error : path_set(out->volatile_map, out->shm, "volatile");
     error = error != 0 ? error : path_set(out->events_map, out->shm, "events");

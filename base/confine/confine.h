@@ -9,8 +9,6 @@
 #ifndef INSI_BASE_CONFINE_H
 #define INSI_BASE_CONFINE_H
 
-#include <stdbool.h>
-
 #include "base/config/node_paths.h"
 #include "base/model/proc.h"
 

@@ -10,7 +10,6 @@
 #ifndef INSI_BASE_JOB_ID_H
 #define INSI_BASE_JOB_ID_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/slice.h"

@@ -7,7 +7,6 @@
 #ifndef INSI_BASE_POSITION_H
 #define INSI_BASE_POSITION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/slice.h"

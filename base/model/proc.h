@@ -29,7 +29,7 @@ enum proc {
 #define PROC_FIRST_WORKER PROC_STORAGE
 #define PROC_LAST_WORKER PROC_EVENTS
 #define PROC_WORKER_COUNT 3
-#define PROC_WORKER_SLOT(proc) ((unsigned)(proc)-PROC_FIRST_WORKER)
+#define PROC_WORKER_SLOT(proc) ((unsigned)(proc) - PROC_FIRST_WORKER)
 #define PROC_WORKER_BIT(proc) (1u << PROC_WORKER_SLOT(proc)) /* in a set of workers */
 
 const char *proc_name(enum proc proc);    /* "storage" */

@@ -9,7 +9,6 @@
 #ifndef INSI_BASE_SHARE_H
 #define INSI_BASE_SHARE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/model/token.h"

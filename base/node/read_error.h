@@ -6,7 +6,6 @@
 #ifndef INSI_BASE_READ_ERROR_H
 #define INSI_BASE_READ_ERROR_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/clock.h"

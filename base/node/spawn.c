@@ -53,7 +53,7 @@ static void spawn_lower_priority(void)
         (void)!write(fd, score, strlen(score));
 }
 
-static _Noreturn void spawn_become(const struct spawn *spawn, pid_t parent)
+[[noreturn]] static void spawn_become(const struct spawn *spawn, pid_t parent)
 {
     const struct sigaction by_default = {.sa_handler = SIG_DFL};
     sigset_t none;

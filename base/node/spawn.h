@@ -2,7 +2,6 @@
 #ifndef INSI_BASE_SPAWN_H
 #define INSI_BASE_SPAWN_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #define SPAWN_FDS_MAX 5

@@ -18,7 +18,6 @@
 #ifndef INSI_BASE_TMPFS_BUDGET_H
 #define INSI_BASE_TMPFS_BUDGET_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/config/config.h"

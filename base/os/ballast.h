@@ -8,7 +8,6 @@
 #ifndef INSI_BASE_BALLAST_H
 #define INSI_BASE_BALLAST_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define BALLAST_BYTES (16u << 20)

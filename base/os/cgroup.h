@@ -2,7 +2,6 @@
 #ifndef INSI_BASE_CGROUP_H
 #define INSI_BASE_CGROUP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/os/path.h"

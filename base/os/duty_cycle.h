@@ -7,7 +7,6 @@
 #ifndef INSI_BASE_DUTY_CYCLE_H
 #define INSI_BASE_DUTY_CYCLE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/clock.h"

@@ -2,7 +2,6 @@
 #ifndef INSI_BASE_LOOPBACK_H
 #define INSI_BASE_LOOPBACK_H
 
-#include <stdbool.h>
 #include <sys/socket.h>
 
 bool loopback_is(const struct sockaddr *address);

@@ -10,7 +10,7 @@ int packet_send(int socket_fd, struct slice bytes, int fd)
 {
     struct iovec iov = {(void *)bytes.data, bytes.len};
     struct msghdr message = {.msg_iov = &iov, .msg_iovlen = 1};
-    _Alignas(struct cmsghdr) char space[CMSG_SPACE(sizeof(int))] = {0};
+    alignas(struct cmsghdr) char space[CMSG_SPACE(sizeof(int))] = {0};
     if (fd >= 0) {
         message.msg_control = space;
         message.msg_controllen = sizeof(space);
@@ -26,7 +26,7 @@ int packet_send(int socket_fd, struct slice bytes, int fd)
 ssize_t packet_receive(int socket_fd, void *bytes, size_t len, int *fd)
 {
     struct iovec iov = {bytes, len};
-    _Alignas(struct cmsghdr) char space[CMSG_SPACE(sizeof(int))];
+    alignas(struct cmsghdr) char space[CMSG_SPACE(sizeof(int))];
     struct msghdr message = {
         .msg_iov = &iov, .msg_iovlen = 1, .msg_control = space, .msg_controllen = sizeof(space)};
     ssize_t got = recvmsg(socket_fd, &message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);

@@ -2,7 +2,6 @@
 #ifndef INSI_BASE_PATH_H
 #define INSI_BASE_PATH_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define PATH_BYTES 1024                    /* a folder of a node, or one that a user names */

@@ -16,7 +16,6 @@
 #ifndef INSI_BASE_SPOOL_H
 #define INSI_BASE_SPOOL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -125,7 +125,7 @@ static void folder_await_owner(int fd)
 }
 
 /* It keeps only the socket and the lock, so that no reader of the owner's output waits for it. */
-static _Noreturn void folder_keep(const struct temporary_folder *folder, int fd)
+[[noreturn]] static void folder_keep(const struct temporary_folder *folder, int fd)
 {
     sigset_t all;
     sigfillset(&all);

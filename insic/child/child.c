@@ -258,7 +258,7 @@ int child_open_input(struct slice bytes, bool ends_line)
 }
 
 /* If the command cannot run, errno goes to the pipe. */
-_Noreturn static void child_exec(const struct child *child, int pipe)
+[[noreturn]] static void child_exec(const struct child *child, int pipe)
 {
     CHECK(dup2(child->input, STDIN_FILENO) == STDIN_FILENO);
     CHECK(!child->errors || dup2(child->errors, STDERR_FILENO) == STDERR_FILENO);
@@ -460,7 +460,7 @@ static void child_finish(void)
         child_self.finish(child_self.finish_arg);
 }
 
-_Noreturn static void child_guard(pid_t keeper)
+[[noreturn]] static void child_guard(pid_t keeper)
 {
     sigset_t received, pending;
     int status = 0;
@@ -517,7 +517,7 @@ static void child_drop_echo(int signal)
 }
 
 /* result: the exit status of the keepers that have ended so far. */
-_Noreturn static void child_guard_pool(int result)
+[[noreturn]] static void child_guard_pool(int result)
 {
     bool was_signalled = false, has_orphans = false;
     while (child_self.keepers.count > 0) {

@@ -21,7 +21,6 @@
 #ifndef INSI_INSIC_CHILD_CHILD_H
 #define INSI_INSIC_CHILD_CHILD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -50,7 +50,7 @@ static void relay_copy(void)
     }
 }
 
-_Noreturn static void *relay_run(void *arg)
+[[noreturn]] static void *relay_run(void *arg)
 {
     (void)arg;
     for (;;) {

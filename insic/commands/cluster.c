@@ -109,9 +109,9 @@ static const struct cluster_column cluster_load[] = {
     {NULL, NULL, NULL},
 };
 
-_Static_assert(sizeof(cluster_members) <= sizeof(struct cluster_column[CLUSTER_COLUMNS_MAX]) &&
-                   sizeof(cluster_load) <= sizeof(struct cluster_column[CLUSTER_COLUMNS_MAX]),
-               "raise CLUSTER_COLUMNS_MAX");
+static_assert(sizeof(cluster_members) <= sizeof(struct cluster_column[CLUSTER_COLUMNS_MAX]) &&
+                  sizeof(cluster_load) <= sizeof(struct cluster_column[CLUSTER_COLUMNS_MAX]),
+              "raise CLUSTER_COLUMNS_MAX");
 
 /* Nodes of release 0.1.0 report no figures, and neither does a node that is down. */
 static void cluster_word_figure(json_t *member, const struct cluster_column *column)

@@ -24,7 +24,7 @@
 
 /* The share of --timeout for the first node that gets a write. By default it is more than
  * limits.requestTimeout, after which a node without a leader says that nothing was written. */
-#define FAILOVER_FIRST_SHARE(timeout_ms) ((timeout_ms)*3 / 5)
+#define FAILOVER_FIRST_SHARE(timeout_ms) ((timeout_ms) * 3 / 5)
 
 struct failover {
     struct client *client;

@@ -8,7 +8,6 @@
 #define INSI_INSIC_NET_HTTP_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

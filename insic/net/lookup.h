@@ -14,7 +14,6 @@
 #define INSI_INSIC_NET_LOOKUP_H
 
 #include <curl/curl.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct lookup;

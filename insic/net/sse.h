@@ -10,8 +10,6 @@
 #ifndef INSI_INSIC_NET_SSE_H
 #define INSI_INSIC_NET_SSE_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 
 struct sse_event {

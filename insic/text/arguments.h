@@ -7,7 +7,6 @@
 #define INSI_INSIC_TEXT_ARGUMENTS_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct arguments_flag {

@@ -7,7 +7,6 @@
 #define INSI_INSIC_TEXT_ITEMS_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

@@ -1,6 +1,7 @@
 /* json_text.c - reads JSON without changing it. */
 #include "insic/text/json_text.h"
 
+#include <stdckdint.h>
 #include <stdlib.h>
 
 #include "base/check.h"
@@ -108,8 +109,8 @@ bool json_text_u64(struct slice text, uint64_t *out)
     const char *digits = text.data;
     uint64_t value = 0;
     for (size_t i = 0; i < text.len; i++) {
-        if (digits[i] < '0' || digits[i] > '9' || __builtin_mul_overflow(value, 10u, &value) ||
-            __builtin_add_overflow(value, (uint64_t)(digits[i] - '0'), &value))
+        if (digits[i] < '0' || digits[i] > '9' || ckd_mul(&value, value, 10u) ||
+            ckd_add(&value, value, (uint64_t)(digits[i] - '0')))
             return false;
     }
     *out = value;

@@ -8,7 +8,6 @@
 #ifndef INSI_INSIC_TEXT_OPTIONS_H
 #define INSI_INSIC_TEXT_OPTIONS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define OPTIONS_TIMEOUT_MS 10000

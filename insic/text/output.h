@@ -10,7 +10,6 @@
 #define INSI_INSIC_TEXT_OUTPUT_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <sys/types.h>
 

@@ -7,7 +7,6 @@
 #ifndef INSI_INSIC_TEXT_TERMINAL_H
 #define INSI_INSIC_TEXT_TERMINAL_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 #include "base/slice.h"

@@ -8,7 +8,6 @@
 #define INSI_INSIC_TEXT_VALUE_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 #include "base/buf.h"
 

@@ -2,7 +2,6 @@
 #ifndef INSI_PROCS_EVENTS_FANOUT_SUBSCRIBERS_H
 #define INSI_PROCS_EVENTS_FANOUT_SUBSCRIBERS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 

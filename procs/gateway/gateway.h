@@ -19,6 +19,6 @@
 #define INSI_GATEWAY_GATEWAY_H
 
 /* The whole life of the process. Does not return. */
-_Noreturn void gateway_run(int argc, char **argv);
+[[noreturn]] void gateway_run(int argc, char **argv);
 
 #endif

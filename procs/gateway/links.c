@@ -13,8 +13,8 @@
 #include "procs/gateway/watch/feed.h"
 #include "shm/map/map_crashes.h"
 
-_Static_assert(1 + BLOCKING_WORKERS * BLOCKING_SESSIONS < WORKER_GATEWAY_SESSIONS,
-               "a worker keeps the sessions of all writes, pops and acquisitions");
+static_assert(1 + BLOCKING_WORKERS * BLOCKING_SESSIONS < WORKER_GATEWAY_SESSIONS,
+              "a worker keeps the sessions of all writes, pops and acquisitions");
 
 struct link *links_find(const struct links *links, enum proc peer)
 {

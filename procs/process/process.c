@@ -48,7 +48,7 @@
 
 /* ---- start ---- */
 
-static _Noreturn void process_refuse(enum proc proc)
+[[noreturn]] static void process_refuse(enum proc proc)
 {
     fprintf(stderr, "%s: started by insid only\n", proc_program(proc));
     exit(PROC_EXIT_MISUSED);
@@ -249,7 +249,7 @@ static void process_load_config(struct process *process)
  * and the node would set them aside. */
 static void process_check_lmdb(struct process *process)
 {
-    _Static_assert(MDB_VERSION_MAJOR == 0, "INSI needs LMDB 0.9: see docs/operations/install.md");
+    static_assert(MDB_VERSION_MAJOR == 0, "INSI needs LMDB 0.9: see docs/operations/install.md");
     int major;
     const char *version = mdb_version(&major, NULL, NULL);
     if (major == MDB_VERSION_MAJOR)

@@ -15,7 +15,6 @@
 #ifndef INSI_PROCS_PROCESS_H
 #define INSI_PROCS_PROCESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/config/config.h"
@@ -91,6 +90,6 @@ void process_send_reason(const struct process *process, const char *reason);
 /* Logs the end and exits, even if other threads still run. Status 0: the worker was asked to stop.
  * 1: it failed, and insid restarts it. PROC_EXIT_STOP_NODE: no restart can help. A worker that
  * fails before it has served also sends the supervisor the first error of its log. */
-_Noreturn void process_exit(struct process *process, int status);
+[[noreturn]] void process_exit(struct process *process, int status);
 
 #endif

@@ -47,7 +47,7 @@ static int replica_make_folder(const struct node_paths *paths)
 }
 
 /* Without a log, the node would found an empty cluster, or help to found one. */
-static _Noreturn void replica_refuse_unfinished_restore(struct process *process)
+[[noreturn]] static void replica_refuse_unfinished_restore(struct process *process)
 {
     LOG_ERROR("restore_unfinished",
               LOG_STR("reason", "insid --restore or --rescue has not finished; repeat it. To start "
@@ -57,7 +57,7 @@ static _Noreturn void replica_refuse_unfinished_restore(struct process *process)
 }
 
 /* In a new cluster the workers would discard their maps, which may be the last copy (I12). */
-static _Noreturn void replica_refuse_missing_log(struct process *process)
+[[noreturn]] static void replica_refuse_missing_log(struct process *process)
 {
     LOG_ERROR("log_refused",
               LOG_STR("reason", "the log is missing, and no other node has the data; put it back, "

@@ -125,7 +125,7 @@ void replica_read_figures(void *arg, struct msg_figures *out)
     uint64_t data_bytes = replica_data_bytes(replica);
     uint64_t age_ms = snapshots_age_ms(&replica->snapshots);
     struct load load;
-    _Static_assert(LOAD_UNKNOWN == MSG_FIGURE_UNKNOWN, "latencies are passed on as they are");
+    static_assert(LOAD_UNKNOWN == MSG_FIGURE_UNKNOWN, "latencies are passed on as they are");
     load_measure(&load, metrics_page(), &replica->process->paths);
     *out = (struct msg_figures){.data_bytes = replica_known(data_bytes, data_bytes > 0),
                                 .snapshot_age_seconds =

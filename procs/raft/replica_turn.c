@@ -255,7 +255,7 @@ static void replica_watch_memory(struct replica *replica)
 }
 
 /* The next start of this process has no log and is a new node. */
-static _Noreturn void replica_discard_log(struct replica *replica)
+[[noreturn]] static void replica_discard_log(struct replica *replica)
 {
     int error = marks_write(&replica->process->paths, MARK_DISCARD, slice_text(""));
     if (error != 0)
@@ -341,7 +341,7 @@ void replica_on_turn_end(void *arg)
 
 /* ---- the stop ---- */
 
-static _Noreturn void replica_finish(struct replica *replica)
+[[noreturn]] static void replica_finish(struct replica *replica)
 {
     replica_close_snapshot_transfer(replica);
     history_close(&replica->history);

@@ -29,9 +29,8 @@
 #define LOCKS_HOLDERS_BYTES                                                                        \
     (LIMIT_BATCH_ITEMS * (LOCK_HOLDER_BYTES + LOCK_OWNER_BYTES + LOCK_IDEMPOTENCY_BYTES))
 
-_Static_assert(LOCK_PARAMS_BYTES + LOCK_IDEMPOTENCY_BYTES + LOCK_OWNER_BYTES <=
-                   WAITING_PARAMS_BYTES,
-               "the parameters of a waiter fit");
+static_assert(LOCK_PARAMS_BYTES + LOCK_IDEMPOTENCY_BYTES + LOCK_OWNER_BYTES <= WAITING_PARAMS_BYTES,
+              "the parameters of a waiter fit");
 
 /* The parameters of an acquisition. */
 struct lock_params {

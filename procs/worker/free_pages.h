@@ -12,7 +12,6 @@
 #ifndef INSI_PROCS_WORKER_FREE_PAGES_H
 #define INSI_PROCS_WORKER_FREE_PAGES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define FREE_PAGES_FEW_BYTES (16ull << 20)

@@ -6,7 +6,6 @@
 #ifndef INSI_PROCS_WORKER_PLACE_POLICY_H
 #define INSI_PROCS_WORKER_PLACE_POLICY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/clock.h"

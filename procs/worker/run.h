@@ -10,6 +10,6 @@
 #include "procs/worker/apply/worker_kind.h"
 
 /* Runs the whole process. */
-_Noreturn void worker_run(const struct worker_kind *kind, int argc, char **argv);
+[[noreturn]] void worker_run(const struct worker_kind *kind, int argc, char **argv);
 
 #endif

@@ -23,7 +23,7 @@ void worker_read_end(struct worker *worker);
 void worker_set_retention(struct worker *worker, uint64_t bytes);
 
 /* To be called after a failed call on the map. After E_CORRUPT the map is removed. */
-_Noreturn void worker_fail(struct worker *worker, const char *what, int error);
+[[noreturn]] void worker_fail(struct worker *worker, const char *what, int error);
 
 /* ---- for the files of this library ---- */
 
@@ -57,8 +57,8 @@ void worker_show_lack(struct worker *worker);
 void worker_check_written(struct worker *worker);
 void worker_release_readers(struct worker *worker); /* frees the slots of dead readers */
 /* Removes the map and ends the process. After the restart, raft sends everything again. */
-_Noreturn void worker_restart_empty(struct worker *worker, const char *reason);
+[[noreturn]] void worker_restart_empty(struct worker *worker, const char *reason);
 /* Raft or this worker found that the state does not belong to this log. Removes it. */
-_Noreturn void worker_rebuild(struct worker *worker, const char *reason);
+[[noreturn]] void worker_rebuild(struct worker *worker, const char *reason);
 
 #endif

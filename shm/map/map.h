@@ -20,7 +20,6 @@
 #ifndef INSI_SHM_MAP_H
 #define INSI_SHM_MAP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <lmdb.h>

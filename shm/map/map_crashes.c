@@ -19,7 +19,7 @@ static struct {
     struct sigaction before[MAP_FAULTS];
 } map_crashes;
 /* The map's folder. NULL: this thread is not reading. */
-static _Thread_local const char *volatile map_crashes_reading;
+static thread_local const char *volatile map_crashes_reading;
 
 void map_crashes_catch(void (*handler)(int signal_number))
 {

@@ -8,8 +8,6 @@
 #ifndef INSI_SHM_MAP_CRASHES_H
 #define INSI_SHM_MAP_CRASHES_H
 
-#include <stdbool.h>
-
 #define MAP_READER_CRASHES 2 /* one crash may have another cause */
 
 /* Installs the handler for all faults. Only the first call of a process does anything. */

@@ -8,7 +8,6 @@
 #ifndef INSI_SHM_MAP_PAGES_H
 #define INSI_SHM_MAP_PAGES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/slice.h"

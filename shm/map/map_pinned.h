@@ -11,7 +11,6 @@
 #ifndef INSI_SHM_MAP_PINNED_H
 #define INSI_SHM_MAP_PINNED_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <lmdb.h>

@@ -3,7 +3,6 @@
 #ifndef INSI_SHM_MAP_WALK_H
 #define INSI_SHM_MAP_WALK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

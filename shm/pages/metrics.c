@@ -27,7 +27,7 @@ const uint64_t metric_sizes_bounds[METRICS_BUCKETS - 1] = {
     1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192, 16384, 32768, 65536};
 
 /* For a process that has joined no file: a page with one gateway. */
-static _Alignas(64) uint8_t
+static alignas(64) uint8_t
     metrics_memory[sizeof(struct metrics_page) + sizeof(struct metrics_gateway)];
 
 static struct metrics_page *metrics_joined = (struct metrics_page *)metrics_memory;
@@ -113,7 +113,7 @@ static unsigned metrics_find_scope(struct metrics_page *page, const struct scope
 {
     const unsigned others = METRICS_SCOPE_SLOTS - 1;
     uint64_t words[2];
-    _Static_assert(sizeof(words) == SCOPE_BYTES, "a scope is two words");
+    static_assert(sizeof(words) == SCOPE_BYTES, "a scope is two words");
     memcpy(words, scope->id, sizeof(words));
     if (words[0] == 0 || words[1] == 0)
         return others;

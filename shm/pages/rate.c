@@ -18,15 +18,15 @@
 
 /* Each class has its own cache line, so that busy classes do not slow each other down. */
 struct rate_cell {
-    _Alignas(RATE_LINE_BYTES) _Atomic uint64_t arrival_ns;
+    alignas(RATE_LINE_BYTES) _Atomic uint64_t arrival_ns;
 };
 
 struct rate {
     struct rate_cell *cells;
 };
 
-_Static_assert(sizeof(struct rate_cell) * (RATE_BULK + 1) <= RATE_FILE_BYTES, "one page");
-_Static_assert(ATOMIC_LLONG_LOCK_FREE == 2, "shared between processes");
+static_assert(sizeof(struct rate_cell) * (RATE_BULK + 1) <= RATE_FILE_BYTES, "one page");
+static_assert(ATOMIC_LLONG_LOCK_FREE == 2, "shared between processes");
 
 int rate_open(struct rate **out, const char *path)
 {

@@ -10,7 +10,6 @@
 #ifndef INSI_SHM_RATE_H
 #define INSI_SHM_RATE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum rate_class {

@@ -7,7 +7,6 @@
 #define INSI_SHM_SEQUENCE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define SEQUENCE_TRIES 200

@@ -4,7 +4,6 @@
 #ifndef INSI_SHM_SHARED_FILE_H
 #define INSI_SHM_SHARED_FILE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -16,7 +16,7 @@
 #define SUBSCRIBER_COUNT_LINE_BYTES 64
 
 struct subscriber_count_cell {
-    _Alignas(SUBSCRIBER_COUNT_LINE_BYTES) _Atomic uint64_t count;
+    alignas(SUBSCRIBER_COUNT_LINE_BYTES) _Atomic uint64_t count;
 };
 
 #define SUBSCRIBER_COUNT_FILE_BYTES (LIMIT_GATEWAYS * sizeof(struct subscriber_count_cell))
@@ -27,7 +27,7 @@ struct subscriber_count {
     unsigned index;
 };
 
-_Static_assert(ATOMIC_LLONG_LOCK_FREE == 2, "shared between processes");
+static_assert(ATOMIC_LLONG_LOCK_FREE == 2, "shared between processes");
 
 /* An open file description lock: it ends when the process ends or closes this file, and not
  * earlier. */

@@ -9,7 +9,6 @@
 #ifndef INSI_SHM_SUBSCRIBER_COUNT_H
 #define INSI_SHM_SUBSCRIBER_COUNT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct subscriber_count;

@@ -2,7 +2,6 @@
 #include "shm/pages/visitors.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 #include "base/bytes.h"
 

@@ -24,8 +24,8 @@ enum apikey_offset {
     APIKEY_AT_PARENT = APIKEY_AT_USED + 8,
     APIKEY_AT_PREFIX = APIKEY_AT_PARENT + TOKEN_ID_BYTES
 };
-_Static_assert(APIKEY_AT_PREFIX + LIMIT_KEY_BYTES + LIMIT_APIKEY_NAME_BYTES == APIKEY_RECORD_BYTES,
-               "the largest record fits");
+static_assert(APIKEY_AT_PREFIX + LIMIT_KEY_BYTES + LIMIT_APIKEY_NAME_BYTES == APIKEY_RECORD_BYTES,
+              "the largest record fits");
 
 /* ---- records ---- */
 

@@ -29,7 +29,6 @@
 #ifndef INSI_SHM_KEYS_H
 #define INSI_SHM_KEYS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <lmdb.h>

@@ -11,8 +11,8 @@
 #define QUEUE_RATE_HEAD_BYTES 8
 #define QUEUE_RATE_GROUP_BYTES 12
 
-_Static_assert(LIMIT_QUEUE_RATE <= UINT32_MAX && LIMIT_QUEUE_RATE_MS <= UINT32_MAX,
-               "they fit the record");
+static_assert(LIMIT_QUEUE_RATE <= UINT32_MAX && LIMIT_QUEUE_RATE_MS <= UINT32_MAX,
+              "they fit the record");
 
 /* Numbers the fifteenths of a window, from the beginning of cluster time. */
 static uint64_t queue_rate_slot(const struct queue_rate *rate, uint64_t time_ms)

@@ -3,8 +3,8 @@
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl*): gcov and the linker choose these names */
 void __gcov_dump(void);
-_Noreturn void __real__exit(int status);
-_Noreturn void __wrap__exit(int status);
+[[noreturn]] void __real__exit(int status);
+[[noreturn]] void __wrap__exit(int status);
 
 void __wrap__exit(int status)
 {

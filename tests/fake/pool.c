@@ -8,7 +8,7 @@
 /* h2o_mem_clear_pool frees a list of these. h2o 2.2.5 does not publish the definition. */
 struct st_h2o_mem_pool_direct_t {
     struct st_h2o_mem_pool_direct_t *next;
-    _Alignas(max_align_t) char bytes[];
+    alignas(max_align_t) char bytes[];
 };
 
 void *h2o_mem_alloc_pool(h2o_mem_pool_t *pool, size_t sz)

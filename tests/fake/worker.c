@@ -68,13 +68,13 @@ static void fake_trace(const char *what)
     fclose(file);
 }
 
-static _Noreturn void fake_hang(void)
+[[noreturn]] static void fake_hang(void)
 {
     for (;;)
         pause();
 }
 
-static _Noreturn void fake_end(int status)
+[[noreturn]] static void fake_end(int status)
 {
     fake_trace("end");
     process_exit(&fake.process, status);

@@ -15,8 +15,6 @@
 #ifndef INSI_TESTS_SIM_SCRIPT_H
 #define INSI_TESTS_SIM_SCRIPT_H
 
-#include <stdbool.h>
-
 #include "tests/sim/sim.h"
 
 #define SCRIPT_WORDS_MAX 12

@@ -2,7 +2,6 @@
 #ifndef INSI_TESTS_SIM_SEED_H
 #define INSI_TESTS_SIM_SEED_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

@@ -14,7 +14,6 @@
 #define INSI_TESTS_SIM_H
 
 #include <setjmp.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 
@@ -399,7 +398,7 @@ void sim_world_init(struct sim_world *world, uint64_t seed, struct sim_marks *ma
 void sim_world_fini(struct sim_world *world);
 void sim_push(struct sim_world *world, struct sim_event event);
 void sim_run(struct sim_world *world);
-_Noreturn void sim_fail(struct sim_world *world, const char *rule, const char *format, ...)
+[[noreturn]] void sim_fail(struct sim_world *world, const char *rule, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 const struct raft_config *sim_keep_config(struct sim_world *world,
                                           const struct raft_config *config);

@@ -10,8 +10,6 @@
 #ifndef INSI_BASE_BACKUP_ARCHIVE_ARCHIVE_H
 #define INSI_BASE_BACKUP_ARCHIVE_ARCHIVE_H
 
-#include <stdbool.h>
-
 #include "base/backup/archive/archive_format.h"
 #include "base/os/path.h"
 

@@ -221,8 +221,8 @@ static bool limits_take_body(struct request *request)
            params_scope(request, scope != NULL ? scope : &missing, &call->target);
 }
 
-_Static_assert(CONFIG_NONE == QUOTA_NONE && CONFIG_SCOPE_LIMITS == QUOTA_KINDS,
-               "limits.newScope is an array of quotas");
+static_assert(CONFIG_NONE == QUOTA_NONE && CONFIG_SCOPE_LIMITS == QUOTA_KINDS,
+              "limits.newScope is an array of quotas");
 
 bool limits_take_new(struct request *request, const struct json_value *limits, uint8_t **out)
 {

@@ -51,7 +51,7 @@
 #include "procs/gateway/cluster/inflight.h"
 
 #define BLOCKING_WORKERS 2
-_Static_assert(PROC_WORKER_SLOT(PROC_EVENTS) == BLOCKING_WORKERS, "the others have waiters");
+static_assert(PROC_WORKER_SLOT(PROC_EVENTS) == BLOCKING_WORKERS, "the others have waiters");
 
 #define BLOCKING_MAX 4096
 #define BLOCKING_SESSIONS 8

@@ -59,7 +59,6 @@
 #ifndef INSI_GATEWAY_INFLIGHT_H
 #define INSI_GATEWAY_INFLIGHT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "ipc/command.h"

@@ -62,7 +62,6 @@
 #ifndef INSI_GATEWAY_READS_H
 #define INSI_GATEWAY_READS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 

@@ -12,7 +12,6 @@
 #ifndef INSI_GATEWAY_WINDOW_H
 #define INSI_GATEWAY_WINDOW_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -17,7 +17,6 @@
 #ifndef INSI_GATEWAY_HTTP_BODY_STREAM_H
 #define INSI_GATEWAY_HTTP_BODY_STREAM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <h2o.h>

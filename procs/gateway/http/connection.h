@@ -12,8 +12,6 @@
 #ifndef INSI_GATEWAY_HTTP_CONNECTION_H
 #define INSI_GATEWAY_HTTP_CONNECTION_H
 
-#include <stdbool.h>
-
 #include <h2o.h>
 
 #include "base/buf.h"

@@ -6,8 +6,6 @@
 #ifndef INSI_GATEWAY_HTTP_CORS_H
 #define INSI_GATEWAY_HTTP_CORS_H
 
-#include <stdbool.h>
-
 #include <h2o.h>
 
 #include "base/config/config.h"

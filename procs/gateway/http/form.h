@@ -6,8 +6,6 @@
 #ifndef INSI_GATEWAY_FORM_H
 #define INSI_GATEWAY_FORM_H
 
-#include <stdbool.h>
-
 #include "base/slice.h"
 
 #define FORM_BOUNDARY_BYTES 70

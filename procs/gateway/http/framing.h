@@ -8,7 +8,6 @@
 #ifndef INSI_GATEWAY_HTTP_FRAMING_H
 #define INSI_GATEWAY_HTTP_FRAMING_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <h2o.h>

@@ -3,7 +3,6 @@
 #ifndef INSI_GATEWAY_HTTP_HTTP_REQUEST_H
 #define INSI_GATEWAY_HTTP_HTTP_REQUEST_H
 
-#include <stdbool.h>
 #include <string.h>
 #include <strings.h>
 

@@ -8,7 +8,6 @@
 #ifndef INSI_GATEWAY_QUERY_H
 #define INSI_GATEWAY_QUERY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/slice.h"

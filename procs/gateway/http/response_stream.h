@@ -6,8 +6,6 @@
 #ifndef INSI_GATEWAY_HTTP_RESPONSE_STREAM_H
 #define INSI_GATEWAY_HTTP_RESPONSE_STREAM_H
 
-#include <stdbool.h>
-
 #include "procs/gateway/http/http_request.h"
 
 /* The client has taken the last write: send more, now or later. h2o may call this many times in one

@@ -14,7 +14,6 @@
 #ifndef INSI_GATEWAY_JSON_PARSE_H
 #define INSI_GATEWAY_JSON_PARSE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/limits.h"

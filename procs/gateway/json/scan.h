@@ -3,7 +3,6 @@
 #ifndef INSI_GATEWAY_JSON_SCAN_H
 #define INSI_GATEWAY_JSON_SCAN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

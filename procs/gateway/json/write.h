@@ -16,7 +16,6 @@
 #ifndef INSI_GATEWAY_JSON_WRITE_H
 #define INSI_GATEWAY_JSON_WRITE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

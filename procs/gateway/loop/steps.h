@@ -12,7 +12,6 @@
 #ifndef INSI_GATEWAY_STEPS_H
 #define INSI_GATEWAY_STEPS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/queue.h>

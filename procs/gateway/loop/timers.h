@@ -10,7 +10,6 @@
 #ifndef INSI_GATEWAY_TIMERS_H
 #define INSI_GATEWAY_TIMERS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 

@@ -12,8 +12,6 @@
 #ifndef INSI_GATEWAY_AUTH_H
 #define INSI_GATEWAY_AUTH_H
 
-#include <stdbool.h>
-
 #include "base/config/config.h"
 #include "base/model/signed_token.h"
 #include "shm/map/map.h"

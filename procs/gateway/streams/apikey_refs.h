@@ -4,7 +4,6 @@
 #ifndef INSI_GATEWAY_STREAMS_APIKEY_REFS_H
 #define INSI_GATEWAY_STREAMS_APIKEY_REFS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 

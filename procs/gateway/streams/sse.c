@@ -22,7 +22,7 @@
 #define SSE_PING ": ping\n\n"
 #define SSE_NOTE_BYTES 64
 
-_Static_assert(SUBSCRIBER_WRITE_PIECES <= HTTP_WRITE_PIECES, "a write fits");
+static_assert(SUBSCRIBER_WRITE_PIECES <= HTTP_WRITE_PIECES, "a write fits");
 
 struct sse { /* in the request's memory, and freed with it */
     struct response_stream response;

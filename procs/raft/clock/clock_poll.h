@@ -17,7 +17,6 @@
 #ifndef INSI_RAFT_CLOCK_POLL_H
 #define INSI_RAFT_CLOCK_POLL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/limits.h"

@@ -23,7 +23,6 @@
 #ifndef INSI_RAFT_CLOCK_SYNC_H
 #define INSI_RAFT_CLOCK_SYNC_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define CLOCK_SYNC_KEEP_NS 30000000000ull

@@ -16,7 +16,6 @@
 #ifndef INSI_RAFT_WALL_CLOCKS_H
 #define INSI_RAFT_WALL_CLOCKS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/limits.h"

@@ -7,7 +7,6 @@
 #ifndef INSI_RAFT_CORE_LOG_H
 #define INSI_RAFT_CORE_LOG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define RAFT_LOG_CUT_RUNS 64 /* runs that are kept although they begin at or before the base */

@@ -7,8 +7,6 @@
 #ifndef INSI_RAFT_CORE_MUTATION_H
 #define INSI_RAFT_CORE_MUTATION_H
 
-#include <stdbool.h>
-
 /* X(name, the rule that is broken) */
 #define RAFT_MUTATION_LIST(X)                                                                      \
     X(VOTE_TWICE, "a second candidate gets this term's vote, too")                                 \

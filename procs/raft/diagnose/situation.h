@@ -7,8 +7,6 @@
 #ifndef INSI_RAFT_SITUATION_H
 #define INSI_RAFT_SITUATION_H
 
-#include <stdbool.h>
-
 enum choice {
     CHOICE_NONE,
     CHOICE_ACCEPT_LOSS,        /* continue with a log that lacks acknowledged entries */

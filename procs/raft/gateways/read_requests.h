@@ -6,7 +6,6 @@
 #ifndef INSI_RAFT_READ_REQUESTS_H
 #define INSI_RAFT_READ_REQUESTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

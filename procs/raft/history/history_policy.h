@@ -7,7 +7,6 @@
 #ifndef INSI_RAFT_HISTORY_POLICY_H
 #define INSI_RAFT_HISTORY_POLICY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct history_facts {

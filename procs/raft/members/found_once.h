@@ -9,8 +9,6 @@
 #ifndef INSI_RAFT_FOUND_ONCE_H
 #define INSI_RAFT_FOUND_ONCE_H
 
-#include <stdbool.h>
-
 #include "procs/process/process.h"
 
 /* Whether this node may have founded a cluster by --found: an unreadable mark counts. Logs it. */

@@ -19,7 +19,6 @@
 #ifndef INSI_RAFT_RECOVERY_ID_H
 #define INSI_RAFT_RECOVERY_ID_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "procs/raft/wal/wal_format.h"

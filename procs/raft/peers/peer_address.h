@@ -6,7 +6,6 @@
 #define INSI_RAFT_PEER_ADDRESS_H
 
 #include <netinet/in.h>
-#include <stdbool.h>
 #include <sys/socket.h>
 
 #include "base/config/config.h"

@@ -40,7 +40,6 @@
 #ifndef INSI_RAFT_PEER_CLAIM_H
 #define INSI_RAFT_PEER_CLAIM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/clock.h"

@@ -21,7 +21,7 @@ enum {
     PEER_AT_NONCE = 48,
     PEER_AT_NUMBER = 64
 };
-_Static_assert(PEER_AT_NUMBER + 8 == PEER_HEAD_BYTES, "the head has no holes");
+static_assert(PEER_AT_NUMBER + 8 == PEER_HEAD_BYTES, "the head has no holes");
 
 static void peer_put_u32(uint8_t *out, uint32_t value)
 {

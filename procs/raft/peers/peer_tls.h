@@ -9,7 +9,6 @@
 #define INSI_RAFT_PEER_TLS_H
 
 #include <openssl/ssl.h>
-#include <stdbool.h>
 
 #include "base/node/tls_files.h"
 

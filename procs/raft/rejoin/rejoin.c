@@ -230,7 +230,7 @@ static void rejoin_rename(struct rejoin *rejoin)
 }
 
 /* With status 1, the supervisor restarts the process. */
-static _Noreturn void rejoin_end(const struct rejoin *rejoin)
+[[noreturn]] static void rejoin_end(const struct rejoin *rejoin)
 {
     struct process *process = rejoin->process;
     if (rejoin->step.state == REJOIN_HALTED)
@@ -250,7 +250,7 @@ static _Noreturn void rejoin_end(const struct rejoin *rejoin)
     process_exit(process, 1);
 }
 
-static _Noreturn void rejoin_run(struct rejoin *rejoin, struct board *board)
+[[noreturn]] static void rejoin_run(struct rejoin *rejoin, struct board *board)
 {
     rejoin->begin_ns = clock_boot_ns();
     rejoin->read_ns = rejoin->begin_ns + REJOIN_READ_NS;

@@ -14,8 +14,8 @@
 
 /* Records what a running node has found, with MARK_LOST or MARK_HALTED, and ends the process.
  * The next one acts on it. */
-_Noreturn void rejoin_mark_and_exit(struct process *process, enum mark mark, const char *format,
-                                    ...) __attribute__((format(printf, 3, 4)));
+[[noreturn]] void rejoin_mark_and_exit(struct process *process, enum mark mark, const char *format,
+                                       ...) __attribute__((format(printf, 3, 4)));
 
 /* The first step that a start would take if it found damage. has_identity: a file names the log's
  * owner. Changes nothing. */

@@ -7,7 +7,6 @@
 #ifndef INSI_RAFT_REJOIN_POLICY_H
 #define INSI_RAFT_REJOIN_POLICY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "procs/raft/peers/peer_cluster.h"

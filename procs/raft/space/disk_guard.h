@@ -9,7 +9,6 @@
 #ifndef INSI_RAFT_DISK_GUARD_H
 #define INSI_RAFT_DISK_GUARD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

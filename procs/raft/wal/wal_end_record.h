@@ -13,7 +13,6 @@
 #ifndef INSI_RAFT_WAL_END_RECORD_H
 #define INSI_RAFT_WAL_END_RECORD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "procs/raft/wal/wal_entry_id.h"

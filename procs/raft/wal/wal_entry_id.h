@@ -2,7 +2,6 @@
 #ifndef INSI_RAFT_WAL_ENTRY_ID_H
 #define INSI_RAFT_WAL_ENTRY_ID_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct wal_entry_id {

@@ -10,7 +10,6 @@
 #ifndef INSI_RAFT_WAL_FORMAT_H
 #define INSI_RAFT_WAL_FORMAT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

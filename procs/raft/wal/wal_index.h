@@ -8,7 +8,6 @@
 #ifndef INSI_RAFT_WAL_INDEX_H
 #define INSI_RAFT_WAL_INDEX_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -115,7 +115,7 @@ void wal_begin_segment(struct wal *wal); /* the next one, without a batch; its n
 
 /* wal_helper.c */
 /* Ends the process after an error of the disk (I1). */
-_Noreturn void wal_fail(const struct wal *wal, const char *what, int error_number);
+[[noreturn]] void wal_fail(const struct wal *wal, const char *what, int error_number);
 void wal_sync_folder(const struct wal *wal); /* ends the process if it fails */
 void *wal_helper_run(void *arg);
 void wal_take_reserve(struct wal *wal); /* at the writer: waits for one */

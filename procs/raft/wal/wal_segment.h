@@ -10,7 +10,6 @@
 #define INSI_RAFT_WAL_SEGMENT_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 #include "base/os/path.h"
 #include "procs/raft/wal/wal_format.h"

@@ -9,7 +9,6 @@
 #ifndef INSI_RAFT_WORKER_CURSOR_H
 #define INSI_RAFT_WORKER_CURSOR_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -17,7 +17,6 @@
 #ifndef INSI_PROCS_WORKER_APPLY_DELETED_SCOPES_H
 #define INSI_PROCS_WORKER_APPLY_DELETED_SCOPES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "procs/worker/apply/apply.h"

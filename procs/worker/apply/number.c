@@ -21,8 +21,7 @@ int number_parse(struct slice text, int64_t *out)
         if (!number_is_digit(bytes[at]))
             return E_NOT_A_NUMBER;
         int64_t digit = is_negative ? '0' - bytes[at] : bytes[at] - '0';
-        fits = fits && !__builtin_mul_overflow(number, 10, &number) &&
-               !__builtin_add_overflow(number, digit, &number);
+        fits = fits && !ckd_mul(&number, number, 10) && !ckd_add(&number, number, digit);
     }
     *out = number;
     return fits ? 0 : E_OVERFLOW;
@@ -41,7 +40,7 @@ int number_bump(int64_t current, int64_t delta, bool is_exact, int64_t *out)
 {
     int64_t sum;
 
-    if (__builtin_add_overflow(current, delta, &sum)) {
+    if (ckd_add(&sum, current, delta)) {
         if (delta > 0)
             return E_OVERFLOW;
         sum = -1;

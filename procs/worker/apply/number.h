@@ -6,7 +6,6 @@
 #ifndef INSI_PROCS_WORKER_APPLY_NUMBER_H
 #define INSI_PROCS_WORKER_APPLY_NUMBER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/decimal.h"

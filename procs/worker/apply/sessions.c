@@ -25,8 +25,8 @@
 #define GROUPS_FIRST 8
 #define UNDO_FIRST 64
 
-_Static_assert((LIMIT_SESSION_WIDE_WINDOW & (LIMIT_SESSION_WIDE_WINDOW - 1)) == 0,
-               "rings are masked");
+static_assert((LIMIT_SESSION_WIDE_WINDOW & (LIMIT_SESSION_WIDE_WINDOW - 1)) == 0,
+              "rings are masked");
 
 struct session_group { /* one record of results in the map */
     uint64_t first_index;

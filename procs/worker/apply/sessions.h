@@ -36,7 +36,6 @@
 #ifndef INSI_PROCS_WORKER_APPLY_SESSIONS_H
 #define INSI_PROCS_WORKER_APPLY_SESSIONS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/limits.h"

@@ -7,7 +7,6 @@
 #ifndef INSI_PROCS_WORKER_APPLY_KIND_H
 #define INSI_PROCS_WORKER_APPLY_KIND_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

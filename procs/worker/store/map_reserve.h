@@ -11,7 +11,6 @@
 #ifndef INSI_PROCS_WORKER_STORE_MAP_RESERVE_H
 #define INSI_PROCS_WORKER_STORE_MAP_RESERVE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define MAP_RESERVE_MIN_BYTES (8u << 20) /* the ballast that a transaction needs to begin */

@@ -180,10 +180,7 @@ struct attempt {
     long (*run)(void);
     const char *name;
 };
-#define OF(function)                                                                               \
-    {                                                                                              \
-        function, #function                                                                        \
-    }
+#define OF(function) {function, #function}
 #define ATTEMPTS(...) ((const struct attempt[]){__VA_ARGS__, {NULL, NULL}})
 
 static enum outcome outcome_of(const struct attempt *attempt, struct confinement confinement,

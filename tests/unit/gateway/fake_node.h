@@ -10,7 +10,6 @@
 
 #include <criterion/criterion.h>
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

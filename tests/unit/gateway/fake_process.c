@@ -78,7 +78,7 @@ void fake_reload(struct fake *fake, const char *settings)
     char byte = PROC_CONTROL_RELOAD;
     int fd;
     struct iovec bytes = {&byte, 1};
-    _Alignas(struct cmsghdr) char space[CMSG_SPACE(sizeof(int))] = {0};
+    alignas(struct cmsghdr) char space[CMSG_SPACE(sizeof(int))] = {0};
     struct msghdr message = {
         .msg_iov = &bytes, .msg_iovlen = 1, .msg_control = space, .msg_controllen = sizeof(space)};
     fake_write_config(fake, settings, &fd);
@@ -119,8 +119,8 @@ __attribute__((constructor)) static void fake_be_gateway(int argc, char **argv)
         gateway_run(argc, argv);
 }
 
-static _Noreturn void fake_exec_gateway(const struct fake *fake, int control, int config,
-                                        unsigned descriptors)
+[[noreturn]] static void fake_exec_gateway(const struct fake *fake, int control, int config,
+                                           unsigned descriptors)
 {
     char text[][16] = {FAKE_PROGRAM, "--node",        "node0",    "--index",
                        "0",          "--config-name", "test.yaml"};

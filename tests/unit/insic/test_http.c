@@ -17,7 +17,7 @@ int getaddrinfo(const char *node, const char *service, const struct addrinfo *hi
                 struct addrinfo **result)
 {
     int (*resolve)(const char *, const char *, const struct addrinfo *, struct addrinfo **) =
-        (__typeof__(resolve))dlsym(RTLD_NEXT, "getaddrinfo");
+        (typeof(resolve))dlsym(RTLD_NEXT, "getaddrinfo");
     while (node && strcmp(node, SILENT_HOST) == 0)
         pause();
     return resolve(node, service, hints, result);

@@ -4,7 +4,6 @@
 #define INSI_TESTS_UNIT_IPC_LINK_ENDS_H
 
 #include <criterion/criterion.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/un.h>
 

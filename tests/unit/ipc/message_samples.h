@@ -70,14 +70,8 @@ struct sample {
 extern const struct sample samples[];
 extern const size_t sample_count;
 
-#define LINEAGE                                                                                    \
-    {                                                                                              \
-        0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 255                                      \
-    }
-#define BYTES(text)                                                                                \
-    {                                                                                              \
-        text, sizeof(text) - 1                                                                     \
-    }
+#define LINEAGE {0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 255}
+#define BYTES(text) {text, sizeof(text) - 1}
 #define BIG 0xfedcba9876543210ull
 #define SUM "01234567890123456789012345678901"
 

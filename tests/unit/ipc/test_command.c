@@ -46,21 +46,21 @@ static void sample_volatile(struct command *command)
     switch (command->operation) {
     case COMMAND_CACHE_CAS:
         command->expected = slice_text("old");
-        __attribute__((fallthrough));
+        [[fallthrough]];
     case COMMAND_CACHE_SET:
     case COMMAND_CACHE_SETNX:
         command->ttl_ms = 60000;
         command->limit_bytes = 1ull << 40;
-        __attribute__((fallthrough));
+        [[fallthrough]];
     case COMMAND_QUEUE_PUSH:
         command->value = slice_text("new value");
-        __attribute__((fallthrough));
+        [[fallthrough]];
     case COMMAND_QUEUE_NEW:
         command->limit_bytes = 1ull << 40;
         break;
     case COMMAND_EVENT_PUBLISH_AT:
         command->created_ms = 1800000000000;
-        __attribute__((fallthrough));
+        [[fallthrough]];
     case COMMAND_EVENT_PUBLISH:
         command->value = slice_text("{\"a\":[1,null]}");
         break;
@@ -75,7 +75,7 @@ static void sample_volatile(struct command *command)
         break;
     case COMMAND_QUEUE_POP_CANCEL:
         command->sequence = 1ull << 50;
-        __attribute__((fallthrough));
+        [[fallthrough]];
     case COMMAND_CACHE_EXPIRE:
     case COMMAND_QUEUE_WAIT_RENEW:
     case COMMAND_QUEUE_SWEEP:
@@ -96,7 +96,7 @@ static struct command sample(int operation)
     switch (operation) {
     case COMMAND_VALUE_CAS:
         command.expected = slice_text("old");
-        __attribute__((fallthrough));
+        [[fallthrough]];
     case COMMAND_VALUE_SET:
     case COMMAND_VALUE_SETNX:
         command.value = slice_text("new value");

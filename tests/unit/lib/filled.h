@@ -2,7 +2,6 @@
 #ifndef INSI_TESTS_UNIT_LIB_FILLED_H
 #define INSI_TESTS_UNIT_LIB_FILLED_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

@@ -3,7 +3,6 @@
 #define INSI_TESTS_UNIT_LIB_TIMING_H
 
 #include <criterion/criterion.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <time.h>
 

@@ -6,10 +6,7 @@
 
 #define BIG 0xfedcba9876543210ull
 #define SIXTEEN "0123456789abcdef"
-#define BYTES(text)                                                                                \
-    {                                                                                              \
-        text, sizeof(text) - 1                                                                     \
-    }
+#define BYTES(text) {text, sizeof(text) - 1}
 
 /* messages that are a struct of their own */
 #define MESSAGE(name)                                                                              \
@@ -96,13 +93,7 @@ RAFT(timeout_now, PEER_TIMEOUT_NOW)
 RAFT(read, PEER_READ)
 RAFT(read_reply, PEER_READ_REPLY)
 
-#define HELLO_SAMPLE                                                                               \
-    {                                                                                              \
-        SIXTEEN, BIG, BYTES("node0"), BYTES("a:1"), BYTES("b:2"),                                  \
-        {                                                                                          \
-            0                                                                                      \
-        }                                                                                          \
-    }
+#define HELLO_SAMPLE {SIXTEEN, BIG, BYTES("node0"), BYTES("a:1"), BYTES("b:2"), {0}}
 
 const struct peer_sample peer_samples[] = {
     {PEER_HELLO, pack_hello, decode_hello, {.hello = HELLO_SAMPLE}},

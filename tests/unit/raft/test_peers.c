@@ -191,7 +191,7 @@ static char peers_dead_port[PEER_PORT_BYTES];
 int getaddrinfo(const char *node, const char *service, const struct addrinfo *hints,
                 struct addrinfo **result)
 {
-    __typeof__(&getaddrinfo) resolve = (__typeof__(resolve))dlsym(RTLD_NEXT, "getaddrinfo");
+    typeof(&getaddrinfo) resolve = (typeof(resolve))dlsym(RTLD_NEXT, "getaddrinfo");
     if (!node || strcmp(node, "two.test") != 0)
         return resolve(node, service, hints, result);
     CHECK(resolve("127.0.0.1", peers_dead_port, hints, result) == 0);

@@ -10,7 +10,7 @@
 #define ENTRIES 60
 #define STALE_MAX 12
 #define RECORDS (ENTRIES * (STALE_MAX + 2))
-#define STAMP(index) ((uint64_t)(index)*10)
+#define STAMP(index) ((uint64_t)(index) * 10)
 
 struct record {
     uint64_t index, term, stamp_ms;

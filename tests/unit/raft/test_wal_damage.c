@@ -353,7 +353,7 @@ Test(damage, the_search_for_a_later_batch_takes_one_pass_whatever_the_bytes_are)
     char name[PATH_JOIN_BYTES];
     uint8_t *bytes, *payload = mem_alloc(48u << 20);
     for (size_t i = 0; i < 4096; i++)
-        payload[i] = (uint8_t) "ILWB"[i % 4];
+        payload[i] = (uint8_t)"ILWB"[i % 4];
     for (size_t i = 4096; i < (48u << 20); i += 4096)
         memcpy(payload + i, payload, 4096);
     cr_assert_eq(log_open(&folder), 0);

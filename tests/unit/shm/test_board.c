@@ -170,7 +170,7 @@ Test(board, readers_give_up_on_a_writer_stopped_half_way_until_the_next_start_of
 
 /* ---- a writer that is killed again and again ---- */
 
-static _Noreturn void write_for_ever(void)
+[[noreturn]] static void write_for_ever(void)
 {
     struct board *board;
     if (board_open(&board, path, true) != 0)

@@ -110,7 +110,7 @@ int set(const char *key, const char *value)
     return set_in(&scope, slice_text(key), slice_text(value));
 }
 
-int delete (const char *key)
+int delete(const char *key)
 {
     return apply(&(struct command){
         .operation = COMMAND_VALUE_DELETE, .scope = scope, .key = slice_text(key)});

@@ -96,7 +96,7 @@ Test(apikeys, nothing_can_be_written_to_the_scope_of_a_deleted_key)
         cr_assert_eq(cas("key", "1", "2"), E_SCOPE_GONE);
         cr_assert_eq(bump("key", 1), E_SCOPE_GONE);
         cr_assert_str_eq(last_detail, "");
-        cr_assert_eq(delete ("key"), E_SCOPE_GONE);
+        cr_assert_eq(delete("key"), E_SCOPE_GONE);
         cr_assert_eq(set_in(&other_scope, slice_text("key"), slice_text("fine")), 0);
         if (round == 0) { /* the same after the purge, and after a restart */
             cr_assert_eq(purge(&scope, 0), 0);

@@ -107,7 +107,7 @@ Test(atomics, values_and_other_scopes_are_apart)
     cr_assert_eq(read_in(&scope, "n", NULL), 7);
     cr_assert_eq(read_in(&other_scope, "n", NULL), -1);
     cr_assert_eq(add_in(&other_scope, "n", 1), 0);
-    cr_assert_eq(delete ("n"), 0);
+    cr_assert_eq(delete("n"), 0);
     cr_assert_eq(read_in(&scope, "n", NULL), 7);
     cr_assert_eq(read_in(&other_scope, "n", NULL), 1);
 }

@@ -21,7 +21,7 @@ Test(changes, of_values_come_with_their_index)
     cr_assert_eq(setnx("b", "2"), 0);
     cr_assert_eq(cas("a", "1", "3"), 0);
     cr_assert_eq(bump("a", 4), 0);
-    cr_assert_eq(delete ("b"), 0);
+    cr_assert_eq(delete("b"), 0);
     cr_assert_eq(apply(&(struct command){.operation = COMMAND_VALUE_APPEND,
                                          .scope = scope,
                                          .key = slice_text("a"),
@@ -34,7 +34,7 @@ Test(changes, of_values_come_with_their_index)
 Test(changes, are_only_what_a_command_has_changed)
 {
     cr_assert_eq(set("a", "x"), 0);
-    cr_assert_eq(delete ("b"), 0);
+    cr_assert_eq(delete("b"), 0);
     cr_assert_eq(setnx("a", "2"), E_CONFLICT);
     cr_assert_eq(cas("a", "1", "3"), E_CONFLICT);
     cr_assert_eq(bump("a", 4), E_NOT_A_NUMBER);

@@ -37,7 +37,7 @@ Test(values, scopes_do_not_see_each_other)
 {
     set("key", "ours");
     set_in(&other_scope, slice_text("key"), slice_text("theirs"));
-    delete ("key");
+    delete("key");
     cr_assert_null(get("key", NULL));
     cr_assert_eq(count_keys(&other_scope), 1);
 }
@@ -54,11 +54,11 @@ Test(values, keys_and_values_of_the_largest_sizes_are_stored)
 
 Test(values, deleting_what_is_absent_succeeds)
 {
-    cr_assert_eq(delete ("key"), 0);
+    cr_assert_eq(delete("key"), 0);
     set("key", "value");
-    cr_assert_eq(delete ("key"), 0);
+    cr_assert_eq(delete("key"), 0);
     cr_assert_null(get("key", NULL));
-    cr_assert_eq(delete ("key"), 0);
+    cr_assert_eq(delete("key"), 0);
 }
 
 Test(values, setnx_sets_once)
@@ -68,7 +68,7 @@ Test(values, setnx_sets_once)
     cr_assert_eq(setnx("key", "two"), E_CONFLICT);
     cr_assert_str_eq(get("key", &index), "one");
     cr_assert_eq(index, 1, "a refused write leaves the index");
-    delete ("key");
+    delete("key");
     cr_assert_eq(setnx("key", "two"), 0);
     expect_value("key", "two");
     set("empty", "");

@@ -4,7 +4,6 @@
 #define INSI_TESTS_UNIT_SUPERVISOR_FAKES_H
 
 #include <criterion/criterion.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "base/clock.h"

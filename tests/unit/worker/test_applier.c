@@ -316,7 +316,7 @@ Test(applier, a_transaction_is_full_by_entries_by_bytes_and_before_a_large_comma
 
 /* Plays on from wherever the map stands, committing at random, until it is killed: by its parent at
  * any moment, or by itself between two entries, should the parent be slow. */
-static _Noreturn void play_until_killed(uint64_t seed)
+[[noreturn]] static void play_until_killed(uint64_t seed)
 {
     struct rng rng;
     rng_init(&rng, seed);

@@ -9,14 +9,9 @@
 #define NOW 1000
 #define COUNT(rows) (sizeof(rows) / sizeof((rows)[0]))
 
-#define VOLATILE(map, tmpfs, memory)                                                               \
-    {                                                                                              \
-        (map) * MIB, (tmpfs)*MIB, (memory)*MIB, ANY, ANY, ANY                                      \
-    }
+#define VOLATILE(map, tmpfs, memory) {(map) * MIB, (tmpfs) * MIB, (memory) * MIB, ANY, ANY, ANY}
 #define STORAGE(map, setting, spare, max_spare)                                                    \
-    {                                                                                              \
-        (map) * MIB, ANY, ANY, (setting)*MIB, (spare)*MIB, (max_spare)*MIB                         \
-    }
+    {(map) * MIB, ANY, ANY, (setting) * MIB, (spare) * MIB, (max_spare) * MIB}
 
 Test(place_policy, each_event_leads_to_its_state)
 {
