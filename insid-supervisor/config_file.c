@@ -18,9 +18,8 @@
 #define CONFIG_FILE_BYTES_MAX (4 << 20)
 #define CONFIG_FILE_MESSAGE_BYTES 1200
 
-void config_file_to_stderr(const char *message, void *arg)
+void config_file_to_stderr(const char *message, void *)
 {
-    (void)arg;
     fprintf(stderr, "insid: %s\n", message);
 }
 

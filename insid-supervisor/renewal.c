@@ -96,9 +96,8 @@ static void renewal_choose(struct renewal_attempt *attempt, struct config *fresh
         llabs((int64_t)(choice.end_ms - clock_wall_ms())) < RENEWAL_RETRY_MS + CERTIFICATES_LAST_MS;
 }
 
-static void renewal_on_warning(bool is_warning, const char *message, void *arg)
+static void renewal_on_warning(bool, const char *message, void *)
 {
-    (void)is_warning, (void)arg;
     LOG_WARN("certificate_doubtful", LOG_STR("reason", message));
 }
 

@@ -199,9 +199,8 @@ int confine_seccomp_apply(enum proc proc)
 
 #else
 
-int confine_seccomp_apply(enum proc proc)
+int confine_seccomp_apply(enum proc)
 {
-    (void)proc;
     errno = ENOSYS;
     return E_IO;
 }

@@ -232,9 +232,8 @@ static void prefix_end_entry(struct table_entry *link, void *arg)
     free(link);
 }
 
-static void prefix_end_scope(struct table_entry *link, void *arg)
+static void prefix_end_scope(struct table_entry *link, void *)
 {
-    (void)arg;
     prefix_free_scope((struct prefix_scope *)link);
 }
 

@@ -75,9 +75,8 @@ void share_give_back(struct share_claim *claim)
     *claim = (struct share_claim){0};
 }
 
-static void share_free_account(struct table_entry *entry, void *arg)
+static void share_free_account(struct table_entry *entry, void *)
 {
-    (void)arg;
     free(entry);
 }
 

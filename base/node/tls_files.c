@@ -48,9 +48,8 @@ static const char *tls_first_reason(void)
 }
 
 /* Refuses to ask for a passphrase, because nobody could answer a worker. */
-static int tls_refuse_passphrase(char *out, int size, int is_writing, void *asked)
+static int tls_refuse_passphrase(char *, int, int, void *asked)
 {
-    (void)out, (void)size, (void)is_writing;
     if (asked)
         *(bool *)asked = true;
     return -1;

@@ -422,9 +422,8 @@ bool child_guard_is_gone(void)
 }
 
 /* Runs only between two commands. */
-static void child_on_wake(int signal)
+static void child_on_wake(int)
 {
-    (void)signal;
     if (!child_guard_is_gone())
         return;
     child_kill_all();

@@ -50,9 +50,8 @@ static void relay_copy(void)
     }
 }
 
-[[noreturn]] static void *relay_run(void *arg)
+[[noreturn]] static void *relay_run(void *)
 {
-    (void)arg;
     for (;;) {
         (void)poll(&(struct pollfd){.fd = relay.pipe, .events = POLLIN}, 1, -1);
         CHECK(pthread_mutex_lock(&relay.mutex) == 0);

@@ -20,9 +20,8 @@ static void backup_print(FILE *out, const char *file, const struct backup_check 
             check->head.index);
 }
 
-static void backup_on_progress(void *arg, const struct backup_check *check)
+static void backup_on_progress(void *, const struct backup_check *check)
 {
-    (void)arg;
     print_progress_bytes(check->taken, check->bytes);
 }
 

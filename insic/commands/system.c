@@ -19,10 +19,9 @@ static void system_print_ping(const json_t *answer)
     print_members(stdout, answer);
 }
 
-int command_ping(struct client *client, struct arguments *arguments)
+int command_ping(struct client *client, struct arguments *)
 {
     json_t *answer = NULL;
-    (void)arguments;
     const struct call call = {.path = "/ping"};
     int error = client_call(client, &call, &answer);
     if (error != 0)
@@ -191,16 +190,14 @@ int command_api_delete(struct client *client, struct arguments *arguments)
     return client_call_ok(client, &call);
 }
 
-int command_alias_add(struct client *client, struct arguments *arguments)
+int command_alias_add(struct client *client, struct arguments *)
 {
-    (void)arguments;
     return client_call_member(client, &(struct call){.path = "/alias/set"}, "alias", JSON_STRING);
 }
 
-int command_alias_list(struct client *client, struct arguments *arguments)
+int command_alias_list(struct client *client, struct arguments *)
 {
     json_t *answer = NULL;
-    (void)arguments;
     int error = client_call(client, &(struct call){.path = "/alias/list"}, &answer);
     const json_t *ids = json_object_get(answer, "aliases");
     if (error == 0 && !json_is_array(ids))
@@ -259,10 +256,9 @@ static int api_list_table(struct client *client)
     return error;
 }
 
-int command_api_list(struct client *client, struct arguments *arguments)
+int command_api_list(struct client *client, struct arguments *)
 {
     json_t *answer = NULL;
-    (void)arguments;
     if (!client->options->json)
         return api_list_table(client);
     const struct call call = {.path = "/admin/api/list"};

@@ -19,12 +19,11 @@ struct copy_content {
     char disposition[LIMIT_BLOB_HEADER_BYTES + 1], cache_control[LIMIT_BLOB_HEADER_BYTES + 1];
 };
 
-static int copy_blob_on_bytes(void *arg, const struct target *from, struct slice bytes)
+static int copy_blob_on_bytes(void *arg, const struct target *, struct slice bytes)
 {
     struct copy_content *content = arg;
     struct http_upload *upload = &content->upload;
     const struct slice ahead = slice_cut(&bytes, upload->ahead.max - upload->ahead.len);
-    (void)from;
     CHECK(buf_append(&upload->ahead, ahead.data, ahead.len) == 0);
     if (bytes.len == 0)
         return 0;
@@ -122,9 +121,8 @@ int copy_blob(struct copy *copy, const json_t *row, const json_t *present)
 
 /* ---- comparing ---- */
 
-static int copy_blob_add_to_sum(void *sum, const struct target *from, struct slice bytes)
+static int copy_blob_add_to_sum(void *sum, const struct target *, struct slice bytes)
 {
-    (void)from;
     hash_sum_add(sum, bytes.data, bytes.len);
     return 0;
 }

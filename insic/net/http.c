@@ -157,11 +157,9 @@ static void http_set_keepalive(struct insic_http *http)
 
 /* Makes close reset the connection. Otherwise its port may stay in TIME_WAIT for a minute, and 500
  * requests a second use up all local ports. */
-static int http_on_socket(void *arg, curl_socket_t fd, curlsocktype purpose)
+static int http_on_socket(void *, curl_socket_t fd, curlsocktype)
 {
     const struct linger linger = {.l_onoff = 1, .l_linger = 0};
-    (void)arg;
-    (void)purpose;
     (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger));
     return CURL_SOCKOPT_OK;
 }

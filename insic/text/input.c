@@ -62,9 +62,8 @@ int input_check_json_argument(struct slice *text, const char *name)
     return E_USAGE;
 }
 
-static void input_report(const char *message, void *arg)
+static void input_report(const char *message, void *)
 {
-    (void)arg;
     print_error("Error", "%s", message);
 }
 

@@ -46,10 +46,9 @@ static int items_skip_space(struct items *items)
 }
 
 /* One byte at a time, so that jansson takes nothing of the next item. */
-static size_t items_feed(void *out, size_t len, void *arg)
+static size_t items_feed(void *out, size_t, void *arg)
 {
     struct items *items = arg;
-    (void)len;
     int byte = items->bytes - items->item_begin < ITEMS_ITEM_BYTES_MAX ? items_take(items) : EOF;
     *(unsigned char *)out = (unsigned char)byte;
     return byte != EOF;

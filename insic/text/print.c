@@ -299,9 +299,8 @@ int print_finish(void)
 
 /* Nothing is left to do: every line is written, and the servers notice the closed connection. A
  * flag would not work, because nothing checks it while a write to stdout blocks. */
-static void print_end(int number)
+static void print_end(int)
 {
-    (void)number;
     _exit(0);
 }
 

@@ -146,13 +146,12 @@ struct route_wait { /* for one response; the times are boot time */
 };
 
 /* insic cannot end a handler, so it keeps waiting although no node renews the lease. */
-static bool route_must_leave(void *arg, uint64_t silent_ms, int *out_wait_ms)
+static bool route_must_leave(void *arg, uint64_t, int *out_wait_ms)
 {
     struct route_wait *wait = arg;
     struct work *work = wait->work;
     const uint64_t now_ms = clock_boot_ms(), waited_ms = now_ms - wait->sent_ms;
     const uint64_t timeout_ms = work->client->options->timeout_ms;
-    (void)silent_ms;
     *out_wait_ms = ROUTE_POLL_MS;
     if (waited_ms < ROUTE_POLL_MS)
         return false;

@@ -249,11 +249,10 @@ void cacheq_free(struct cacheq *cacheq)
 /* ---- applying ---- */
 
 static int cacheq_expire(struct cacheq *cacheq, const struct apply_context *context,
-                         struct command *command, struct worker_result *result)
+                         struct command *, struct worker_result *result)
 {
     unsigned entries = 0, waiters = 0;
 
-    (void)command;
     cacheq->expiries++;
     int error = entries_expire(cacheq, context, EXPIRE_STEP_ENTRIES, 0, &entries);
     if (error == 0)
@@ -262,10 +261,9 @@ static int cacheq_expire(struct cacheq *cacheq, const struct apply_context *cont
     return error;
 }
 
-static int cacheq_set_limits(struct cacheq *cacheq, const struct apply_context *context,
+static int cacheq_set_limits(struct cacheq *, const struct apply_context *context,
                              struct command *command, struct worker_result *result)
 {
-    (void)cacheq;
     return usage_set_limits(context, command, result);
 }
 

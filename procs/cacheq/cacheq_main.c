@@ -61,9 +61,8 @@ static uint64_t cacheq_next_run_sweep(const void *state, struct command *command
     return runs_next_sweep_ms(state);
 }
 
-static void cacheq_configured(void *arg, const struct config *config)
+static void cacheq_configured(void *, const struct config *config)
 {
-    (void)arg;
     retention =
         (struct tmpfs_retention){config->events.retention_bytes, config->watch.retention_bytes};
 }
@@ -95,9 +94,8 @@ static bool cacheq_add_unevictable(const struct scope *scope, const struct quota
     return sum->error == 0;
 }
 
-static void cacheq_measure_unevictable(void *arg, struct worker *worker)
+static void cacheq_measure_unevictable(void *, struct worker *worker)
 {
-    (void)arg;
     if (!unevictable.is_due)
         return;
     unevictable.is_due = false;
@@ -118,9 +116,8 @@ static void cacheq_measure_unevictable(void *arg, struct worker *worker)
 }
 
 /* A transaction may be open, so the end of the turn measures. */
-static void cacheq_on_measure_due(void *arg)
+static void cacheq_on_measure_due(void *)
 {
-    (void)arg;
     unevictable.is_due = true;
 }
 
@@ -145,9 +142,8 @@ static void cacheq_log_discards(void *worker)
 
 /* ---- the process ---- */
 
-static void cacheq_on_committed(void *arg, struct worker *worker)
+static void cacheq_on_committed(void *, struct worker *worker)
 {
-    (void)arg;
     cacheq_log_discards(worker);
     if (unevictable.timer.due_ns == 0)
         loop_timer_set(worker_loop(worker), &unevictable.timer,
@@ -156,9 +152,8 @@ static void cacheq_on_committed(void *arg, struct worker *worker)
 
 /* Publishes this node's limit of the cache. An operator may resize the tmpfs or the memory at any
  * time. Even a refused write causes a commit, and so a new measurement. */
-static void cacheq_on_measured(void *arg, struct worker *worker, const struct tmpfs_budget *budget)
+static void cacheq_on_measured(void *, struct worker *worker, const struct tmpfs_budget *budget)
 {
-    (void)arg;
     worker_set_retention(worker, tmpfs_changes_bytes(budget, retention.watch_bytes));
     board_write_node_limit(worker_board(worker), tmpfs_cache_bytes(budget, &retention));
 }

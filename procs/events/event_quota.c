@@ -58,9 +58,8 @@ static struct event_account *event_quota_touch(struct event_quota *quotas,
     return account;
 }
 
-static void account_free(struct table_entry *entry, void *arg)
+static void account_free(struct table_entry *entry, void *)
 {
-    (void)arg;
     free(((struct event_account *)entry)->indexes);
     free(entry);
 }

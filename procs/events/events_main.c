@@ -12,9 +12,8 @@
 static struct events events;
 static struct loop_timer reached_timer;
 
-static void events_on_reached_timer(void *arg)
+static void events_on_reached_timer(void *)
 {
-    (void)arg;
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++)
         fanout_send_reached(&events.fanouts[i]);
 }
@@ -32,11 +31,10 @@ static void events_set_reached_timer(struct worker *worker)
 }
 
 /* Sends new events before the next transaction, which may drop them from the ring. */
-static void events_on_committed(void *arg, struct worker *worker)
+static void events_on_committed(void *, struct worker *worker)
 {
     uint64_t applied_index = worker_applied_index(worker);
 
-    (void)arg;
     if (!events_have_unsent(&events, applied_index))
         return;
     MDB_txn *txn = worker_read_begin(worker);
@@ -46,10 +44,8 @@ static void events_on_committed(void *arg, struct worker *worker)
         worker_fail(worker, "events", error);
 }
 
-static void events_on_measured(void *arg, struct worker *worker, const struct tmpfs_budget *budget)
+static void events_on_measured(void *, struct worker *, const struct tmpfs_budget *budget)
 {
-    (void)arg;
-    (void)worker;
     events.budget = budget;
 }
 
@@ -76,24 +72,20 @@ static void events_on_turn_end(void *arg, struct worker *worker)
         loop_run_again(worker_loop(worker));
 }
 
-static void events_on_gateway_up(void *arg, struct worker *worker, unsigned gateway)
+static void events_on_gateway_up(void *, struct worker *worker, unsigned gateway)
 {
-    (void)arg;
     fanout_begin(&events.fanouts[gateway], worker_gateway_link(worker, gateway),
                  worker_applied_index(worker));
 }
 
-static void events_on_gateway_down(void *arg, struct worker *worker, unsigned gateway)
+static void events_on_gateway_down(void *, struct worker *, unsigned gateway)
 {
-    (void)arg;
-    (void)worker;
     fanout_end(&events.fanouts[gateway]);
 }
 
-static void events_on_gateway_message(void *arg, struct worker *worker, unsigned gateway,
+static void events_on_gateway_message(void *, struct worker *worker, unsigned gateway,
                                       enum msg type, struct unpack *body)
 {
-    (void)arg;
     events_on_message(&events, gateway, type, body, worker_applied_index(worker));
 }
 

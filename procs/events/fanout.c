@@ -21,9 +21,8 @@ struct topic { /* a topic or prefix with subscribers */
     unsigned count, capacity;
 };
 
-static void fanout_end_topic(struct prefix_entry *entry, void *arg)
+static void fanout_end_topic(struct prefix_entry *entry, void *)
 {
-    (void)arg;
     free(((struct topic *)entry)->patterns);
 }
 

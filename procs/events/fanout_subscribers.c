@@ -63,9 +63,8 @@ void fanout_subscribers_remove(struct table *all, struct fanout_subscriber *subs
     free(subscriber);
 }
 
-static void fanout_subscribers_free_one(struct table_entry *entry, void *arg)
+static void fanout_subscribers_free_one(struct table_entry *entry, void *)
 {
-    (void)arg;
     free(entry);
 }
 

@@ -439,10 +439,9 @@ static bool links_must_pause(const struct link_host *host)
            subscribers_are_behind(request_subscribers(host->links->shared, PROC_EVENTS));
 }
 
-static void links_on_ready(socket_t *socket, const char *error)
+static void links_on_ready(socket_t *socket, const char *)
 {
     struct link_host *host = socket->data;
-    (void)error;
     link_drain(host->link);
     host->is_paused = links_must_pause(host);
     if (host->is_paused)

@@ -44,11 +44,9 @@ static void subscriber_source_cut_off(struct subscriber_source *source, bool wit
 }
 
 /* The probe has no deadline, so it ends only when the read is possible. */
-static void subscriber_source_on_probed(void *arg, int error, enum read_mode mode, uint64_t index)
+static void subscriber_source_on_probed(void *arg, int error, enum read_mode, uint64_t)
 {
     struct subscriber_source *source = arg;
-    (void)mode;
-    (void)index;
     if (error == 0)
         source->unverified_ns = 0;
 }

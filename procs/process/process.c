@@ -180,9 +180,8 @@ static void process_keep_descriptors(struct process *process)
 
 /* ---- configuration ---- */
 
-static void process_on_config_error(const char *message, void *arg)
+static void process_on_config_error(const char *message, void *)
 {
-    (void)arg;
     LOG_ERROR("config_refused", LOG_STR("reason", message));
 }
 

@@ -256,11 +256,10 @@ static int apikeys_remove(struct storage *storage, const struct apply_context *c
 /* ---- commands that no client sends ---- */
 
 static int apikeys_used(struct storage *storage, const struct apply_context *context,
-                        struct command *command, struct worker_result *result)
+                        struct command *command, struct worker_result *)
 {
     const struct token_id *ids = command->apikey_ids.data;
 
-    (void)result;
     for (size_t i = 0; i < command->apikey_ids.len / TOKEN_ID_BYTES; i++) {
         struct apikey_view key;
         int error = apikey_find_id(context->txn, storage->keyring.apikeys, &ids[i], &key);
@@ -275,12 +274,11 @@ static int apikeys_used(struct storage *storage, const struct apply_context *con
 }
 
 static int apikeys_expire(struct storage *storage, const struct apply_context *context,
-                          struct command *command, struct worker_result *result)
+                          struct command *, struct worker_result *result)
 {
     unsigned removed = 0;
     int error = 0;
 
-    (void)command;
     storage->keyring.sweeps++;
     while (error == 0 && removed < APIKEYS_STEP_KEYS) {
         struct apikey_view key;
@@ -298,12 +296,10 @@ struct apikeys_step {
     unsigned count;
 };
 
-static bool apikeys_collect(const uint8_t hash[SHA256_BYTES], const struct apikey_view *key,
-                            void *arg)
+static bool apikeys_collect(const uint8_t[SHA256_BYTES], const struct apikey_view *key, void *arg)
 {
     struct apikeys_step *step = arg;
 
-    (void)hash;
     step->keys[step->count++] = *key;
     return step->count < APIKEYS_STEP_KEYS;
 }

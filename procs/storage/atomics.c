@@ -94,11 +94,10 @@ static int atomics_remove(void *arg, const struct apply_context *context,
 }
 
 static int atomics_delete(struct storage *storage, const struct apply_context *context,
-                          struct command *command, struct worker_result *result)
+                          struct command *command, struct worker_result *)
 {
     bool existed;
 
-    (void)result;
     return atomics_remove(storage, context, command, command->key, &existed);
 }
 

@@ -444,9 +444,8 @@ static int locks_cancel(struct storage *storage, const struct apply_context *con
 }
 
 static int locks_wait_renew(struct storage *storage, const struct apply_context *context,
-                            struct command *command, struct worker_result *result)
+                            struct command *, struct worker_result *result)
 {
-    (void)command;
     return waiting_renew(&storage->waiting, context, result);
 }
 
@@ -495,12 +494,11 @@ static int locks_wake_some(struct storage *storage, const struct apply_context *
 
 /* Handles the locks that have waiters first, then those that only have to be removed. */
 static int locks_wake(struct storage *storage, const struct apply_context *context,
-                      struct command *command, struct worker_result *result)
+                      struct command *, struct worker_result *result)
 {
     struct waiting_place place;
     unsigned locks = 0, waiters = 0;
 
-    (void)command;
     storage->lock_wakings++;
     int error = locks_wake_some(storage, context, 0, &locks);
     if (error == 0)

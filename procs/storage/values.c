@@ -61,9 +61,8 @@ static int values_set(struct storage *storage, const struct apply_context *conte
 }
 
 static int values_delete(struct storage *storage, const struct apply_context *context,
-                         struct command *command, struct worker_result *result)
+                         struct command *command, struct worker_result *)
 {
-    (void)result;
     return values_remove(storage, context, &command->scope, command->key);
 }
 
@@ -149,12 +148,11 @@ static int values_batch_set(struct storage *storage, const struct apply_context 
 }
 
 static int values_batch_delete(struct storage *storage, const struct apply_context *context,
-                               struct command *command, struct worker_result *result)
+                               struct command *command, struct worker_result *)
 {
     struct slice key, value;
     int error = 0;
 
-    (void)result;
     while (error == 0 && command_item(command, &key, &value))
         error = values_remove(storage, context, &command->scope, key);
     return error;

@@ -17,12 +17,11 @@ static void gateway_reset(struct worker_gateway *gateway)
     gateway->drops_results = false;
 }
 
-static void gateways_on_up(void *arg, const struct link_peer *peer)
+static void gateways_on_up(void *arg, const struct link_peer *)
 {
     struct worker_gateway *gateway = arg;
     struct worker *worker = gateway->worker;
 
-    (void)peer;
     gateway_reset(gateway);
     if (worker->kind->gateway_up != NULL)
         worker->kind->gateway_up(worker->kind->arg, worker, results_gateway_index(gateway));

@@ -16,11 +16,10 @@ static unsigned siblings_slot(const struct worker_sibling *sibling)
     return (unsigned)(sibling - sibling->worker->siblings);
 }
 
-static void siblings_on_up(void *arg, const struct link_peer *peer)
+static void siblings_on_up(void *arg, const struct link_peer *)
 {
     struct worker_sibling *sibling = arg;
 
-    (void)peer;
     verdicts_on_link_up(&sibling->worker->verdicts, siblings_slot(sibling));
 }
 

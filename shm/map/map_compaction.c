@@ -167,14 +167,13 @@ static int map_compaction_fill(struct map_compaction *compaction, MDB_txn *from,
 
 /* ---- the writer ---- */
 
-static int map_compaction_on_change(struct map_observer *super, MDB_txn *txn, unsigned number,
+static int map_compaction_on_change(struct map_observer *super, MDB_txn *, unsigned number,
                                     const MDB_val *key)
 {
     struct map_compaction *compaction = (struct map_compaction *)super;
     const uint8_t head[] = {(uint8_t)number, (uint8_t)key->mv_size, (uint8_t)(key->mv_size >> 8)};
     struct buf *noted = &compaction->noted;
 
-    (void)txn;
     if (compaction->to == NULL || !map_place_has_passed(&compaction->place, number, key))
         return 0;
     CHECK(buf_append(noted, head, sizeof(head)) == 0);
@@ -182,11 +181,10 @@ static int map_compaction_on_change(struct map_observer *super, MDB_txn *txn, un
     return 0;
 }
 
-static void map_compaction_on_end(struct map_observer *super, bool is_committed)
+static void map_compaction_on_end(struct map_observer *super, bool)
 {
     struct map_compaction *compaction = (struct map_compaction *)super;
 
-    (void)is_committed;
     compaction->at_once_bytes = 0;
     buf_clear(&compaction->noted);
     buf_shrink(&compaction->noted, COMPACTION_KEEP_BYTES);

@@ -243,11 +243,10 @@ struct apikey_search {
     bool has_found;
 };
 
-static int apikey_visit_scope(struct slice ids, const MDB_val *stored, void *arg)
+static int apikey_visit_scope(struct slice ids, const MDB_val *, void *arg)
 {
     struct apikey_search *search = arg;
 
-    (void)stored;
     if (ids.len < TOKEN_ID_BYTES)
         return E_CORRUPT;
     *search->out = token_id_of(ids.data);
@@ -265,11 +264,10 @@ int apikey_find_in_scope(MDB_txn *txn, MDB_dbi scope_apikeys, const struct scope
     return error == 0 && !search.has_found ? E_NOT_FOUND : error;
 }
 
-static int apikey_visit_alias(struct slice ids, const MDB_val *stored, void *arg)
+static int apikey_visit_alias(struct slice ids, const MDB_val *, void *arg)
 {
     struct apikey_aliases *aliases = arg;
 
-    (void)stored;
     if (ids.len != 2 * sizeof(struct token_id) || aliases->count == LIMIT_APIKEY_ALIASES)
         return E_CORRUPT;
     aliases->ids[aliases->count++] = token_id_of((const uint8_t *)ids.data + TOKEN_ID_BYTES);

@@ -144,11 +144,10 @@ static enum wire_unit insi_next(struct slice bytes, bool *greeted, size_t *used,
     return begins(bytes, "HTTP/1.1 101") ? WIRE_READY : WIRE_REFUSED;
 }
 
-static enum wire_unit insi_answer(struct slice bytes, bool *greeted, size_t *used)
+static enum wire_unit insi_answer(struct slice bytes, bool *, size_t *used)
 {
     size_t head = head_len(bytes);
 
-    (void)greeted;
     if (head == 0)
         return WIRE_PART;
     *used = head + content_length(slice_of(bytes.data, head));
@@ -170,9 +169,8 @@ static void watch_publish(struct buf *out, const struct wire_words *words, struc
     insi_post(out, "/db/api/v1/set", words->token, body, data);
 }
 
-static void insi_get(struct buf *out, const struct wire_words *words, struct slice data)
+static void insi_get(struct buf *out, const struct wire_words *words, struct slice)
 {
-    (void)data;
     CHECK(buf_printf(out,
                      "GET /db/api/v1/get?key=%s HTTP/1.1\r\nHost: localhost\r\n"
                      "Authorization: Bearer %s\r\n\r\n",
@@ -206,9 +204,8 @@ static void etcd_publish(struct buf *out, const struct wire_words *words, struct
     etcd_post(out, "/v3/kv/put", "{\"key\":\"", words, body);
 }
 
-static void etcd_get(struct buf *out, const struct wire_words *words, struct slice data)
+static void etcd_get(struct buf *out, const struct wire_words *words, struct slice)
 {
-    (void)data;
     etcd_post(out, "/v3/kv/range", "{\"key\":\"", words, "\"}");
 }
 
@@ -268,9 +265,8 @@ static enum wire_unit redis_next(struct slice bytes, bool *greeted, size_t *used
     return begins(word, "message") ? WIRE_EVENT : WIRE_READY;
 }
 
-static enum wire_unit redis_answer(struct slice bytes, bool *greeted, size_t *used)
+static enum wire_unit redis_answer(struct slice bytes, bool *, size_t *used)
 {
-    (void)greeted;
     *used = line_len(bytes);
     if (*used == 0)
         return WIRE_PART;
@@ -285,9 +281,8 @@ static void nats_subscribe(struct buf *out, const struct wire_words *words)
           0);
 }
 
-static void nats_greet(struct buf *out, const struct wire_words *words)
+static void nats_greet(struct buf *out, const struct wire_words *)
 {
-    (void)words;
     CHECK(buf_append_text(out, "CONNECT {\"verbose\":true}\r\n") == 0);
 }
 
@@ -362,9 +357,8 @@ static void bucket_set(struct buf *out, const struct wire_words *words, struct s
                      words->connection, data.len, (int)data.len, text_of(data)) == 0);
 }
 
-static void bucket_get(struct buf *out, const struct wire_words *words, struct slice data)
+static void bucket_get(struct buf *out, const struct wire_words *words, struct slice)
 {
-    (void)data;
     CHECK(buf_printf(out, "PUB $JS.API.DIRECT.GET.KV_values.$KV.values.%s to.%u 0\r\n\r\n",
                      words->topic, words->connection) == 0);
 }

@@ -24,18 +24,16 @@ struct streamer {
     uint64_t next;
 };
 
-static void streamer_on_up(void *arg, const struct link_peer *peer)
+static void streamer_on_up(void *arg, const struct link_peer *)
 {
     struct streamer *streamer = arg;
-    (void)peer;
     streamer->next = 1;
 }
 
-static void streamer_on_message(void *arg, enum msg type, struct unpack *body)
+static void streamer_on_message(void *, enum msg type, struct unpack *body)
 {
     struct msg_refuse refuse;
     struct msg_read_index read_index;
-    (void)arg;
     CHECK(type == MSG_REFUSE ? msg_refuse_decode(&refuse, body) == 0
                              : msg_read_index_decode(&read_index, body) == 0);
 }

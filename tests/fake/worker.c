@@ -147,15 +147,13 @@ static void fake_choose(void)
 
 /* ---- its life ---- */
 
-static void fake_on_timer(void *arg)
+static void fake_on_timer(void *)
 {
-    (void)arg;
     fake_end(0);
 }
 
-static void fake_on_stop(void *arg)
+static void fake_on_stop(void *)
 {
-    (void)arg;
     fake_trace("stop");
     if (strcmp(fake.behaviour, "hold") == 0)
         return;
@@ -170,9 +168,8 @@ static bool fake_is(const char *behaviour)
     return strcmp(fake.behaviour, behaviour) == 0;
 }
 
-static void fake_on_yield_timer(void *arg)
+static void fake_on_yield_timer(void *)
 {
-    (void)arg;
     fake_trace("yielded");
     process_yielded(&fake.process);
 }
@@ -192,10 +189,9 @@ static void fake_on_yield(void *arg)
     loop_timer_set(fake.loop, &fake.yield_timer, clock_boot_ns() + FAKE_LATE_MS * NS_PER_MS);
 }
 
-static void fake_on_reload(void *arg)
+static void fake_on_reload(void *)
 {
     char what[64];
-    (void)arg;
     snprintf(what, sizeof(what), "reload maxBody=%llu",
              (unsigned long long)fake.process.config.limits.max_body_bytes);
     fake_trace(what);

@@ -308,10 +308,9 @@ static void give_backups(void (*add)(struct slice seed))
     add(slice_of(seed, sizeof(seed)));
 }
 
-static int find_archived(void *arg, const struct archive_file *file)
+static int find_archived(void *, const struct archive_file *file)
 {
     char path[ARCHIVE_PATH_BYTES];
-    (void)arg;
     CHECK(file->first > 0 && file->first <= file->last && file->last <= INT64_MAX);
     return path_find(archive_path(path, &archive, file));
 }
@@ -339,10 +338,9 @@ static void give_archive_names(void (*add)(struct slice seed))
     add(slice_text("2028-02-29"));
 }
 
-static void check_logged_field(enum log_level level, const char *line, void *text)
+static void check_logged_field(enum log_level, const char *line, void *text)
 {
     char value[LOG_LINE_BYTES];
-    (void)level;
     temporary_read_field(line, " detail=", value, sizeof(value));
     CHECK(strcmp(value, text) == 0);
 }

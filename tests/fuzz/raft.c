@@ -171,11 +171,8 @@ static const struct peer_append *log_of;
 
 int __wrap_wal_read(struct wal *wal, uint64_t first, size_t max_bytes, wal_visit_fn *visit,
                     void *arg);
-int __wrap_wal_read(struct wal *wal, uint64_t first, size_t max_bytes, wal_visit_fn *visit,
-                    void *arg)
+int __wrap_wal_read(struct wal *, uint64_t first, size_t, wal_visit_fn *visit, void *arg)
 {
-    (void)wal;
-    (void)max_bytes;
     for (uint32_t i = 0; i < log_of->message.append.count; i++) {
         struct wal_entry entry = log_of->payloads[i];
         entry.index = first + i;
@@ -453,11 +450,8 @@ static void source_store_snapshot(uint64_t index, unsigned files)
     buf_fini(&bytes);
 }
 
-static void source_ignore_line(enum log_level level, const char *line, void *arg)
+static void source_ignore_line(enum log_level, const char *, void *)
 {
-    (void)level;
-    (void)line;
-    (void)arg;
 }
 
 static void source_count_segment(void *arg)
@@ -512,10 +506,9 @@ static void source_store_segment(uint64_t sequence, struct slice records, unsign
 }
 
 /* What wal_add_entry and entry_level demand. */
-static int source_visit(const struct wal_entry *entry, uint64_t stamp_ms, void *arg)
+static int source_visit(const struct wal_entry *entry, uint64_t, void *arg)
 {
     uint64_t *last_index = arg;
-    (void)stamp_ms;
     CHECK(entry->index > SOURCE_BASE && entry->index <= *last_index + 1);
     CHECK(entry->kind != WAL_COMMAND || entry_level(entry->payload) <= INSI_LEVEL);
     *last_index = entry->index;

@@ -158,11 +158,8 @@ static void give_runs(void (*add)(struct slice seed))
 static struct slice found;
 
 /* Replaces LMDB's function, because the decoders of "origins" and "unique" fetch their records. */
-int mdb_get(MDB_txn *txn, MDB_dbi dbi, MDB_val *key, MDB_val *data)
+int mdb_get(MDB_txn *, MDB_dbi, MDB_val *, MDB_val *data)
 {
-    (void)txn;
-    (void)dbi;
-    (void)key;
     *data = (MDB_val){found.len, (void *)found.data};
     return 0;
 }

@@ -142,9 +142,8 @@ bool sim_script_release(struct sim_world *world)
     return true;
 }
 
-bool sim_script_wire(struct sim_world *world, const struct script_line *line)
+bool sim_script_wire(struct sim_world *world, const struct script_line *)
 {
-    (void)line;
     for (const struct sim_message *message = world->wire; message; message = message->next)
         sim_trace_message(world, "->", &message->raft);
     if (!world->wire)

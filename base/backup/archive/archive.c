@@ -152,10 +152,8 @@ int archive_walk(const struct archive *archive, archive_file_fn *visit, void *ar
     return archive_walk_folder(&walker, archive->folder, archive_take_file_or_day);
 }
 
-static int archive_on_any_file(void *arg, const struct archive_file *file)
+static int archive_on_any_file(void *, const struct archive_file *)
 {
-    (void)arg;
-    (void)file;
     return E_EXISTS;
 }
 

@@ -119,11 +119,10 @@ struct read_overlap {
     uint64_t first, last, sum;
 };
 
-static int read_sum_overlap(void *arg, const struct archive_head *head,
+static int read_sum_overlap(void *arg, const struct archive_head *,
                             const struct archive_entry *entry)
 {
     struct read_overlap *overlap = arg;
-    (void)head;
     if (entry->index >= overlap->first && entry->index <= overlap->last)
         overlap->sum =
             hash_crc64(overlap->sum + entry->term, entry->payload.data, entry->payload.len);

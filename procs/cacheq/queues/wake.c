@@ -54,14 +54,13 @@ static int wake_first(struct cacheq *cacheq, const struct apply_context *context
     return error;
 }
 
-static int wake_all(struct cacheq *cacheq, const struct apply_context *context,
-                    struct command *command, struct worker_result *result)
+static int wake_all(struct cacheq *cacheq, const struct apply_context *context, struct command *,
+                    struct worker_result *result)
 {
     struct ready_step step = {.work_left = WAKE_STEP_PARTS};
     unsigned visits = 0; /* even those that found nothing due */
     int error = 0;
 
-    (void)command;
     cacheq->wakings++;
     cacheq->applying.handover.is_wake = true;
     while (error == 0 && !ready_step_is_over(&step) && visits++ < WAKE_STEP_PARTS)

@@ -206,9 +206,8 @@ static void backup_stream_on_gone(void *memory)
 
 static void backup_stream_next(void *arg);
 
-static void backup_stream_on_readable(socket_t *source, const char *error)
+static void backup_stream_on_readable(socket_t *source, const char *)
 {
-    (void)error;
     socket_read_stop(source);
     backup_stream_next(source->data);
 }

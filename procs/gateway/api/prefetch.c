@@ -114,14 +114,13 @@ static bool prefetch_is_measured(const struct json_value *call, struct slice *ke
            json_text(json_find(call, "key"), key);
 }
 
-static int prefetch_visit_calls(struct map *map, MDB_txn *txn, void *arg)
+static int prefetch_visit_calls(struct map *map, MDB_txn *, void *arg)
 {
     const struct prefetch_calls *calls = arg;
     struct map_prefetch prefetch = {0};
     bool has_turn = false;
     struct slice key;
 
-    (void)txn;
     if (!map_prefetch_is_due(map))
         return 0;
     do {

@@ -299,9 +299,8 @@ static void waiter_set_state(struct waiter *waiter, enum waiter_state state)
     waiter->state = state;
 }
 
-static void session_on_stale_cancel(void *arg, const struct inflight_outcome *outcome)
+static void session_on_stale_cancel(void *arg, const struct inflight_outcome *)
 {
-    (void)outcome;
     session_end_if_unused(arg);
 }
 

@@ -254,11 +254,8 @@ static void reads_wake(struct reads *reads, bool (*ready)(struct reads *, struct
     }
 }
 
-int reads_visit_nothing(struct map *map, MDB_txn *txn, void *arg)
+int reads_visit_nothing(struct map *, MDB_txn *, void *)
 {
-    (void)map;
-    (void)txn;
-    (void)arg;
     return 0;
 }
 
@@ -448,9 +445,8 @@ void reads_flush(struct reads *reads)
 }
 
 /* The timer has woken the loop, and reads_flush sends what has to be repeated. */
-static void reads_on_pause_over(void *arg)
+static void reads_on_pause_over(void *)
 {
-    (void)arg;
 }
 
 unsigned reads_waiting(const struct reads *reads)

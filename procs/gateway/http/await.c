@@ -33,10 +33,9 @@ static bool http_socket_has_ended(h2o_socket_t *socket)
 }
 
 /* Input has arrived, or the client has left. A pop must not take an item for a client that left. */
-static void http_on_ready_while_awaiting(h2o_socket_t *socket, const char *error)
+static void http_on_ready_while_awaiting(h2o_socket_t *socket, const char *)
 {
     struct http_connection *connection = socket->on_close.data;
-    (void)error;
     if (connection->discards && http_has_discarded(socket))
         return;
     h2o_socket_read_stop(socket);

@@ -73,10 +73,9 @@ struct body_stream *body_stream_find(const h2o_req_t *request)
     return NULL;
 }
 
-static void body_stream_on_answer(h2o_filter_t *filter, h2o_req_t *request, h2o_ostream_t **slot)
+static void body_stream_on_answer(h2o_filter_t *, h2o_req_t *request, h2o_ostream_t **slot)
 {
     struct body_stream *body_stream = body_stream_find(request);
-    (void)filter;
     if (body_stream != NULL) {
         body_stream->is_answered = true;
         if (body_stream->source != NULL && body_stream->source->on_answer != NULL)

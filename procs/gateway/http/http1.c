@@ -60,9 +60,8 @@ void http1_accept(h2o_accept_ctx_t *accept, h2o_socket_t *socket)
 
 /* h2o calls its loggers when a request ends. Right after that it parses the next one, if the client
  * has sent it already. A body is in the buffer as the handler saw it, without any chunk marks. */
-static void http1_on_request_end(h2o_logger_t *logger, h2o_req_t *request)
+static void http1_on_request_end(h2o_logger_t *, h2o_req_t *request)
 {
-    (void)logger;
     if (http_is_version_2(request) || !request->http1_is_persistent)
         return;
     struct http_connection *connection = http_connection_of(request);
@@ -301,12 +300,10 @@ struct http_errors_stream {
 };
 
 /* Sends our body in place of h2o's. h2o sends its errors in one piece. */
-static void http_errors_send(h2o_ostream_t *super, h2o_req_t *request, h2o_iovec_t *bufs,
-                             size_t count, h2o_send_state_t state)
+static void http_errors_send(h2o_ostream_t *super, h2o_req_t *request, h2o_iovec_t *, size_t,
+                             h2o_send_state_t state)
 {
     struct http_errors_stream *stream = (struct http_errors_stream *)super;
-    (void)bufs;
-    (void)count;
     h2o_ostream_send_next(super, request, &stream->body, 1, state);
 }
 
@@ -432,9 +429,8 @@ void http1_sweep(struct http *http)
     http->config.http1.callbacks.foreach_request(&http->context, http1_sweep_one, http);
 }
 
-static int http1_close_if_idle(h2o_req_t *request, void *arg)
+static int http1_close_if_idle(h2o_req_t *request, void *)
 {
-    (void)arg;
     /* A request that has arrived meanwhile is still read and answered. */
     if (request->timestamps.request_begin_at.tv_sec == 0)
         http1_shut(request, SHUT_RD);

@@ -98,12 +98,10 @@ static int http2_on_frame_sent(nghttp2_session *framing, const nghttp2_frame *fr
 }
 
 /* A stream whose answer is complete stays until that was written, so that it keeps its deadline. */
-static int http2_on_stream_closed(nghttp2_session *framing, int32_t id, uint32_t code, void *arg)
+static int http2_on_stream_closed(nghttp2_session *, int32_t id, uint32_t, void *arg)
 {
     struct http2_session *session = arg;
     struct http2_stream *stream = http2_stream_find(session, id);
-    (void)framing;
-    (void)code;
     if (stream == NULL)
         return 0;
     stream->is_closed = true;

@@ -229,15 +229,11 @@ static bool http2_head_allows_trailer(struct slice name)
  */
 
 /* Returns the length of the next frame. http2_on_data_frame copies its bytes. */
-static ssize_t http2_measure_data(nghttp2_session *framing, int32_t id, uint8_t *unused,
-                                  size_t max_len, uint32_t *flags, nghttp2_data_source *source,
-                                  void *arg)
+static ssize_t http2_measure_data(nghttp2_session *, int32_t id, uint8_t *, size_t max_len,
+                                  uint32_t *flags, nghttp2_data_source *, void *arg)
 {
     struct http2_session *session = arg;
     const struct http2_stream *stream = http2_stream_find(session, id);
-    (void)framing;
-    (void)unused;
-    (void)source;
     if (stream == NULL || (stream->unsent == 0 && !stream->is_final))
         return NGHTTP2_ERR_DEFERRED;
     if (h2o_socket_is_writing(session->socket) || session->output.len >= HTTP2_WRITE_BYTES)
@@ -249,13 +245,11 @@ static ssize_t http2_measure_data(nghttp2_session *framing, int32_t id, uint8_t 
     return (ssize_t)stream->unsent;
 }
 
-static int http2_on_data_frame(nghttp2_session *framing, nghttp2_frame *frame, const uint8_t *head,
-                               size_t len, nghttp2_data_source *source, void *arg)
+static int http2_on_data_frame(nghttp2_session *, nghttp2_frame *frame, const uint8_t *head,
+                               size_t len, nghttp2_data_source *, void *arg)
 {
     struct http2_session *session = arg;
     struct http2_stream *stream = http2_stream_find(session, frame->hd.stream_id);
-    (void)framing;
-    (void)source;
     CHECK(buf_append(&session->output, head, HTTP2_FRAME_HEAD_BYTES) == 0);
     stream->unsent -= len;
     stream->request.bytes_sent += len;
@@ -324,12 +318,11 @@ static void http2_answer_begin(struct http2_stream *stream)
     http2_stream_enter(stream, HTTP2_ANSWER);
 }
 
-static void http2_answer_send(h2o_ostream_t *output, h2o_req_t *request, h2o_iovec_t *pieces,
+static void http2_answer_send(h2o_ostream_t *, h2o_req_t *request, h2o_iovec_t *pieces,
                               size_t count, h2o_send_state_t state)
 {
     struct http2_stream *stream = http2_stream_of(request);
     struct http2_session *session = stream->session;
-    (void)output;
     if (stream->is_closed)
         return;
     if (state == H2O_SEND_STATE_ERROR) {
@@ -578,21 +571,18 @@ static void http2_request_on_end(struct http2_stream *stream)
         http2_request_start(stream);
 }
 
-static int http2_on_begin_headers(nghttp2_session *framing, const nghttp2_frame *frame, void *arg)
+static int http2_on_begin_headers(nghttp2_session *, const nghttp2_frame *frame, void *arg)
 {
-    (void)framing;
     if (frame->headers.cat == NGHTTP2_HCAT_REQUEST)
         http2_answer_open(http2_stream_new(arg, frame->hd.stream_id));
     return 0;
 }
 
-static int http2_on_field(nghttp2_session *framing, const nghttp2_frame *frame, const uint8_t *name,
-                          size_t name_len, const uint8_t *value, size_t value_len, uint8_t flags,
+static int http2_on_field(nghttp2_session *, const nghttp2_frame *frame, const uint8_t *name,
+                          size_t name_len, const uint8_t *value, size_t value_len, uint8_t,
                           void *arg)
 {
     struct http2_stream *stream = http2_stream_find(arg, frame->hd.stream_id);
-    (void)framing;
-    (void)flags;
     if (stream == NULL)
         return 0;
     bool is_valid = stream->phase == HTTP2_HEAD
@@ -604,11 +594,10 @@ static int http2_on_field(nghttp2_session *framing, const nghttp2_frame *frame, 
     return 0;
 }
 
-static int http2_on_data(nghttp2_session *framing, uint8_t flags, int32_t id, const uint8_t *data,
+static int http2_on_data(nghttp2_session *framing, uint8_t, int32_t id, const uint8_t *data,
                          size_t len, void *arg)
 {
     struct http2_stream *stream = http2_stream_find(arg, id);
-    (void)flags;
     if (stream != NULL && stream->body_stream != NULL)
         body_stream_add(stream->body_stream, slice_of(data, len));
     else if (stream != NULL && stream->phase == HTTP2_BODY)
@@ -617,12 +606,11 @@ static int http2_on_data(nghttp2_session *framing, uint8_t flags, int32_t id, co
     return nghttp2_session_consume_connection(framing, len) == 0 ? 0 : NGHTTP2_ERR_CALLBACK_FAILURE;
 }
 
-static int http2_on_frame(nghttp2_session *framing, const nghttp2_frame *frame, void *arg)
+static int http2_on_frame(nghttp2_session *, const nghttp2_frame *frame, void *arg)
 {
     const bool is_data = frame->hd.type == NGHTTP2_DATA;
     const bool is_last = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
     struct http2_stream *stream = http2_stream_find(arg, frame->hd.stream_id);
-    (void)framing;
     if (stream == NULL || (!is_data && frame->hd.type != NGHTTP2_HEADERS))
         return 0;
     if (stream->phase == HTTP2_HEAD)

@@ -4,10 +4,9 @@
 #include "base/check.h"
 #include "procs/gateway/http/http_request.h"
 
-static void response_stream_on_proceed(h2o_generator_t *super, h2o_req_t *http)
+static void response_stream_on_proceed(h2o_generator_t *super, h2o_req_t *)
 {
     struct response_stream *stream = (struct response_stream *)super;
-    (void)http;
     stream->is_writing = false;
     stream->more(stream->arg);
 }

@@ -82,11 +82,10 @@ struct audit_count { /* the lines of one caller and call in this period */
     uint64_t lowest_index; /* lowest index of the omitted lines; 0: none has an index */
 };
 
-static void audit_count_end(struct table_entry *entry, void *arg)
+static void audit_count_end(struct table_entry *entry, void *)
 {
     struct audit_count *count = (struct audit_count *)entry;
     char scope[AUDIT_SCOPE_BYTES];
-    (void)arg;
     hash_hex(&count->caller.scope, SCOPE_BYTES, scope);
     struct log_field fields[8] = {LOG_STR("call", count->call.route->path), LOG_STR("scope", scope),
                                   LOG_U64("count", count->omitted),

@@ -75,10 +75,9 @@ static void sse_write(struct subscriber *subscriber, const struct slice *pieces,
     response_stream_send_all(&stream->response, pieces, count);
 }
 
-static void sse_close(struct subscriber *subscriber, unsigned code)
+static void sse_close(struct subscriber *subscriber, unsigned)
 {
     struct sse *stream = subscriber->carrier;
-    (void)code;
     response_stream_send(&stream->response, slice_of(NULL, 0), true);
 }
 

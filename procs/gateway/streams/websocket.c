@@ -93,11 +93,10 @@ static size_t websocket_in_recv_frame(struct websocket_in *in, uint8_t *out, siz
     return len;
 }
 
-static ssize_t websocket_in_recv(wslay_event_context_ptr context, uint8_t *out, size_t len,
-                                 int flags, void *arg)
+static ssize_t websocket_in_recv(wslay_event_context_ptr context, uint8_t *out, size_t len, int,
+                                 void *arg)
 {
     struct websocket_in *in = arg;
-    (void)flags;
     size_t count = 0;
     bool is_close = in->close_len > 0 || (in->left.len > 0 && in->taken == in->framed &&
                                           *(const uint8_t *)in->left.data == WEBSOCKET_CLOSE);
@@ -111,22 +110,16 @@ static ssize_t websocket_in_recv(wslay_event_context_ptr context, uint8_t *out, 
 }
 
 /* wslay would answer by itself. That is discarded, because answers wait in line with the events. */
-static ssize_t websocket_in_send(wslay_event_context_ptr context, const uint8_t *data, size_t len,
-                                 int flags, void *arg)
+static ssize_t websocket_in_send(wslay_event_context_ptr, const uint8_t *, size_t len, int, void *)
 {
-    (void)context;
-    (void)data;
-    (void)flags;
-    (void)arg;
     return (ssize_t)len;
 }
 
-static void websocket_in_on_frame(wslay_event_context_ptr context,
+static void websocket_in_on_frame(wslay_event_context_ptr,
                                   const struct wslay_event_on_frame_recv_start_arg *frame,
                                   void *arg)
 {
     struct websocket_in *in = arg;
-    (void)context;
     in->frame_bytes = 2 + WEBSOCKET_MASK_BYTES + frame->payload_length;
     if (frame->payload_length > UINT16_MAX)
         in->frame_bytes += 8;
@@ -139,20 +132,18 @@ static void websocket_in_on_frame(wslay_event_context_ptr context,
     in->is_final = frame->fin != 0;
 }
 
-static void websocket_in_on_chunk(wslay_event_context_ptr context,
+static void websocket_in_on_chunk(wslay_event_context_ptr,
                                   const struct wslay_event_on_frame_recv_chunk_arg *chunk,
                                   void *arg)
 {
     struct websocket_in *in = arg;
-    (void)context;
     for (size_t i = 0; i < chunk->data_length && in->code_len < WEBSOCKET_CODE_BYTES; i++)
         in->code[in->code_len++] = chunk->data[i];
 }
 
-static void websocket_in_on_frame_end(wslay_event_context_ptr context, void *arg)
+static void websocket_in_on_frame_end(wslay_event_context_ptr, void *arg)
 {
     struct websocket_in *in = arg;
-    (void)context;
     in->framed += in->frame_bytes;
     in->frame_bytes = 0;
     in->is_whole = true;
@@ -160,11 +151,10 @@ static void websocket_in_on_frame_end(wslay_event_context_ptr context, void *arg
         in->is_in_message = !in->is_final;
 }
 
-static void websocket_in_on_message(wslay_event_context_ptr context,
+static void websocket_in_on_message(wslay_event_context_ptr,
                                     const struct wslay_event_on_msg_recv_arg *message, void *arg)
 {
     struct websocket_in *in = arg;
-    (void)context;
     if (message->opcode == WSLAY_CONNECTION_CLOSE)
         in->is_cut_close = message->msg_length == 1;
     if (message->opcode != WSLAY_PING)

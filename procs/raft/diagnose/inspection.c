@@ -27,11 +27,8 @@
 #include "procs/raft/wal/wal_segment.h"
 #include "shm/pages/board.h"
 
-static void inspection_drop_line(enum log_level level, const char *line, void *arg)
+static void inspection_drop_line(enum log_level, const char *, void *)
 {
-    (void)level;
-    (void)line;
-    (void)arg;
 }
 
 /* ---- a running node ---- */

@@ -149,10 +149,9 @@ static void gateways_send_leader(const struct gateways_link *to)
     gateways_check_sent(msg_leader_send(to->link, &leader));
 }
 
-static void gateways_on_up(void *arg, const struct link_peer *peer)
+static void gateways_on_up(void *arg, const struct link_peer *)
 {
     struct gateways_link *from = arg;
-    (void)peer;
     from->connection++;
     memset(from->sessions, 0, sizeof(from->sessions));
     gateways_send_leader(from);

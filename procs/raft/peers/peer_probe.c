@@ -43,10 +43,8 @@ static bool probe_read(struct probe *probe, uint8_t out[PROBE_READ_BYTES], size_
 }
 
 /* Suspends the handshake with SSL_ERROR_WANT_X509_LOOKUP. The peer logs an abort as a fault. */
-static int probe_on_certificate_request(SSL *session, void *arg)
+static int probe_on_certificate_request(SSL *, void *)
 {
-    (void)session;
-    (void)arg;
     return -1;
 }
 

@@ -11,9 +11,8 @@
 
 #define JOIN_LOOP_ASK_NS (NS_PER_S / 10)
 
-static void join_loop_on_heard(void *arg, struct peer *peer)
+static void join_loop_on_heard(void *, struct peer *peer)
 {
-    (void)arg;
     (void)peer; /* the next round asks it */
 }
 

@@ -311,9 +311,8 @@ int idempotency_load(struct idempotency *idempotency, const struct map *map, MDB
     return error;
 }
 
-static void idempotency_free_holder(struct table_entry *entry, void *arg)
+static void idempotency_free_holder(struct table_entry *entry, void *)
 {
-    (void)arg;
     free(entry);
 }
 

@@ -8,9 +8,8 @@
 
 static char reported[8192];
 
-static void collect(const char *message, void *arg)
+static void collect(const char *message, void *)
 {
-    (void)arg;
     snprintf(reported + strlen(reported), sizeof(reported) - strlen(reported), "%s\n", message);
 }
 

@@ -11,9 +11,8 @@
 
 static char reported[8192];
 
-static void collect(const char *message, void *arg)
+static void collect(const char *message, void *)
 {
-    (void)arg;
     size_t len = strlen(reported);
     snprintf(reported + len, sizeof(reported) - len, "%s\n", message);
 }

@@ -12,10 +12,8 @@
 static char line[LOG_LINE_BYTES + 1];
 static unsigned lines;
 
-static void keep(enum log_level level, const char *text, void *arg)
+static void keep(enum log_level, const char *text, void *)
 {
-    (void)level;
-    (void)arg;
     snprintf(line, sizeof(line), "%s", text);
     lines++;
 }

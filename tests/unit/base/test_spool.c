@@ -20,11 +20,8 @@
 
 static char folder[64], path[96];
 
-static void swallow_log(enum log_level level, const char *line, void *arg)
+static void swallow_log(enum log_level, const char *, void *)
 {
-    (void)level;
-    (void)line;
-    (void)arg;
 }
 
 static void make_folder(void)

@@ -7,9 +7,8 @@
 #include "base/temporary/node.h"
 #include "tests/unit/lib/scratch.h"
 
-static void fail_at(const char *message, void *arg)
+static void fail_at(const char *message, void *)
 {
-    (void)arg;
     cr_assert_fail("%s", message);
 }
 

@@ -38,11 +38,8 @@ static const struct worker_kind kind = {.proc = PROC_CACHEQ,
                                         .recall = pops_recall,
                                         .arg = &cacheq};
 
-static void swallow_log(enum log_level level, const char *line, void *arg)
+static void swallow_log(enum log_level, const char *, void *)
 {
-    (void)level;
-    (void)line;
-    (void)arg;
 }
 
 static void open_all(void)
@@ -256,17 +253,14 @@ uint64_t ttl_left(const char *key)
 
 static uint64_t to_pass;
 
-static bool pass_over(struct slice key, void *arg)
+static bool pass_over(struct slice, void *)
 {
-    (void)key;
-    (void)arg;
     return true;
 }
 
-static bool list_one(struct slice key, const struct cache_view *entry, void *arg)
+static bool list_one(struct slice key, const struct cache_view *entry, void *)
 {
     size_t len = strlen(text);
-    (void)arg;
     cr_assert_gt(entry->deadline_ms, now_ms);
     if (to_pass > 0) {
         to_pass--;

@@ -423,9 +423,8 @@ static void judge_parts(const struct model_batch *batch, const struct batch_view
 }
 
 /* Implements batch_visit_fn. */
-static bool count_batch(const struct batch_view *batch, void *count)
+static bool count_batch(const struct batch_view *, void *count)
 {
-    (void)batch;
     ++*(unsigned *)count;
     return true;
 }

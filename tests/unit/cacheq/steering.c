@@ -212,10 +212,9 @@ static void append_text(const char *mark, struct slice text)
                  (const char *)text.data);
 }
 
-static bool append_item(const struct queue_job *job, void *arg)
+static bool append_item(const struct queue_job *job, void *)
 {
     char attempts[16] = "";
-    (void)arg;
     if (queue_item_attempts(&job->item) > 0)
         snprintf(attempts, sizeof(attempts), "%u", queue_item_attempts(&job->item));
     append_text(listed_count > 0 ? "," : "", job->item.data);

@@ -505,9 +505,8 @@ Test(jobs, a_list_passes_over_no_item_of_another_state)
     cr_assert_str_eq(items("q", QUEUE_DELAYED), "a/1");
 }
 
-static bool count_one(const struct queue_job *job, void *arg)
+static bool count_one(const struct queue_job *, void *arg)
 {
-    (void)job;
     ++*(unsigned *)arg;
     return true;
 }

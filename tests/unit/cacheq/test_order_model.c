@@ -399,9 +399,8 @@ static void end_due(unsigned queue, enum queue_state state)
     }
 }
 
-static void step_time(unsigned queue)
+static void step_time(unsigned)
 {
-    (void)queue;
     now_ms += below(100);
     (void)renew(SESSION_A);
     end_due(WORK, QUEUE_DELAYED);
@@ -411,10 +410,9 @@ static void step_time(unsigned queue)
         (void)wake();
 }
 
-static void step_fill(unsigned queue)
+static void step_fill(unsigned)
 {
     const unsigned what = below(6);
-    (void)queue;
     is_full = what < 2;
     limit_bytes = what == 0 ? 1 : LIMIT_NONE;
     set_quota(what == 1 ? 1 : QUOTA_NONE);

@@ -251,9 +251,8 @@ static void note_response(int error, struct slice detail)
 }
 
 /* A promises_observer. */
-static void note_responses(const struct command *calls, unsigned count, int error)
+static void note_responses(const struct command *, unsigned count, int error)
 {
-    (void)calls;
     note_response(error, buf_slice(count > 1 ? &applier.part.detail : &applier.result.detail));
     for (unsigned i = 0; i < applier.effects.deferred_count; i++) {
         struct session_result result;

@@ -51,11 +51,10 @@ struct sum {
     uint64_t bytes;
 };
 
-static bool recount_items(struct slice key, const struct queue_view *queue, void *arg)
+static bool recount_items(struct slice, const struct queue_view *queue, void *arg)
 {
     struct sum *sum = arg;
     uint8_t id[8];
-    (void)key;
     bytes_put_key_u64(id, queue->id);
     sum->bytes += recount(sum->txn, MAP_ITEMS, id, 8) + recount(sum->txn, MAP_LEASED, id, 8) +
                   recount(sum->txn, MAP_QUEUE_TIMERS, id, 8);

@@ -152,10 +152,9 @@ static void check_departure(MDB_txn *txn, struct job *job)
 
 /* ---- what the worker shows ---- */
 
-static bool note_listed(const struct queue_job *found, void *arg)
+static bool note_listed(const struct queue_job *found, void *)
 {
     struct job *job = job_of(found->item.data);
-    (void)arg;
     REQUIRE(job->is_live && !job->is_listed);
     if (job->is_leased && (found->state != QUEUE_LEASED || found->item.hand != job->lease.hand))
         time_out(job, job->seen.until_ms);

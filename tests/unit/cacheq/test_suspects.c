@@ -262,9 +262,8 @@ Test(suspects, a_backlog_expires_in_steps_and_makes_no_transaction_too_large)
 
 static char found[64];
 
-static bool note_found(const struct queue_job *job, void *arg)
+static bool note_found(const struct queue_job *job, void *)
 {
-    (void)arg;
     strncat(found, job->item.data.data, job->item.data.len);
     return true;
 }

@@ -243,9 +243,8 @@ static void note_waiters(void)
     }
 }
 
-static bool note_dead_letter(const struct queue_job *letter, void *arg)
+static bool note_dead_letter(const struct queue_job *letter, void *)
 {
-    (void)arg;
     judge_dead_letter(job_of(letter->item.data),
                       slice_equal(letter->item.error, slice_text("expired")));
     return true;

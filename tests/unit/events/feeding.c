@@ -36,11 +36,8 @@ static const struct worker_kind kind = {.proc = PROC_EVENTS,
                                         .apply = events_apply,
                                         .arg = &events};
 
-static void swallow_log(enum log_level level, const char *line, void *arg)
+static void swallow_log(enum log_level, const char *, void *)
 {
-    (void)level;
-    (void)line;
-    (void)arg;
 }
 
 /* ---- setup ---- */

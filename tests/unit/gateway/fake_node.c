@@ -155,9 +155,8 @@ static void fake_send_leader(struct fake *fake)
         msg_leader_send(fake->raft, &msg);
 }
 
-static void fake_on_raft_up(void *arg, const struct link_peer *peer)
+static void fake_on_raft_up(void *arg, const struct link_peer *)
 {
-    (void)peer;
     fake_send_leader(arg);
 }
 
@@ -291,10 +290,9 @@ static void fake_on_worker_message(void *arg, enum msg type, struct unpack *body
         cr_assert_fail("a worker was sent %s", msg_name(type));
 }
 
-static void fake_on_worker_up(void *arg, const struct link_peer *peer)
+static void fake_on_worker_up(void *arg, const struct link_peer *)
 {
     struct fake_worker_arg *worker = arg;
-    (void)peer;
     if (worker->worker == PROC_EVENTS)
         fake_events_on_up();
     if (worker->worker != PROC_STORAGE)

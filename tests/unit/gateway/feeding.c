@@ -47,9 +47,8 @@ struct slice feeding_value(uint32_t version)
 
 /* ---- the worker ---- */
 
-static uint64_t now(void *arg)
+static uint64_t now(void *)
 {
-    (void)arg;
     feeding.now_ns += feeding.call_ns;
     if (feeding.call_ms > 0)
         feeding_pass_time(feeding.call_ms);
@@ -251,51 +250,42 @@ void feeding_lose_map(uint64_t index)
 
 /* ---- the gateway ---- */
 
-static int on_ask(void *arg, uint64_t question)
+static int on_ask(void *, uint64_t question)
 {
-    (void)arg;
     feeding.question = question;
     return 0;
 }
 
-static int on_await(void *arg, uint64_t index)
+static int on_await(void *, uint64_t)
 {
-    (void)arg;
-    (void)index;
     return 0;
 }
 
-static int on_wait_applied(void *arg, uint64_t index)
+static int on_wait_applied(void *, uint64_t index)
 {
-    (void)arg;
     feeding.awaited = index;
     return 0;
 }
 
-static int on_subscribe(void *arg, const struct msg_subscribe *msg)
+static int on_subscribe(void *, const struct msg_subscribe *msg)
 {
-    (void)arg;
     return feed_subscribe(feeding.feed, msg);
 }
 
-static int on_unsubscribe(void *arg, uint64_t number)
+static int on_unsubscribe(void *, uint64_t number)
 {
-    (void)arg;
     feed_unsubscribe(feeding.feed, number);
     return 0;
 }
 
-static int on_credit(void *arg, uint64_t number, uint64_t bytes)
+static int on_credit(void *, uint64_t number, uint64_t bytes)
 {
-    (void)arg;
     feed_credit(feeding.feed, number, bytes);
     return 0;
 }
 
-static bool on_check_apikeys(void *arg, struct apikey_refs *keys)
+static bool on_check_apikeys(void *, struct apikey_refs *)
 {
-    (void)arg;
-    (void)keys;
     return false;
 }
 

@@ -8,11 +8,10 @@ struct popping rig;
 
 /* ---- the wire ---- */
 
-static int on_propose(void *arg, struct slice bytes)
+static int on_propose(void *, struct slice bytes)
 {
     struct entry entry;
     struct command command;
-    (void)arg;
     cr_assert_eq(entry_decode(&entry, bytes), 0);
     cr_assert_eq(command_decode(&command, entry.parts[0].command), 0);
     cr_assert_lt(rig.sent_count, SENT_MAX);
@@ -22,27 +21,22 @@ static int on_propose(void *arg, struct slice bytes)
     return 0;
 }
 
-static int on_recall(void *arg, enum proc worker, uint64_t session, uint64_t sequence)
+static int on_recall(void *, enum proc worker, uint64_t, uint64_t)
 {
-    (void)arg;
-    (void)session;
-    (void)sequence;
     cr_assert_eq(worker, PROC_CACHEQ);
     rig.recalls++;
     return 0;
 }
 
-static uint32_t on_level(void *arg)
+static uint32_t on_level(void *)
 {
-    (void)arg;
     return rig.level;
 }
 
 /* Notes the sessions that are new. */
-static void on_session_begun(void *arg)
+static void on_session_begun(void *)
 {
     uint64_t ids[BLOCKING_SESSIONS];
-    (void)arg;
     for (unsigned i = blocking_sessions(rig.blocking, ids); i-- > 0;) {
         unsigned known = 0;
         while (known < rig.session_count && rig.sessions[known] != ids[i])
@@ -53,10 +47,9 @@ static void on_session_begun(void *arg)
     }
 }
 
-static void on_unclaimed(void *arg, const struct command *command,
+static void on_unclaimed(void *, const struct command *command,
                          const struct inflight_outcome *outcome)
 {
-    (void)arg;
     cr_assert(slice_equal(command->key, slice_text("jobs")));
     cr_assert_eq(outcome->error, 0);
     rig.unclaimed++;

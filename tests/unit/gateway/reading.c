@@ -13,25 +13,22 @@
 
 struct reading reading;
 
-static int wire_ask(void *arg, uint64_t question)
+static int wire_ask(void *, uint64_t question)
 {
-    (void)arg;
     if (reading.ask_error == 0)
         reading.questions[reading.question_count++] = question;
     return reading.ask_error;
 }
 
-static int wire_await(void *arg, uint64_t index)
+static int wire_await(void *, uint64_t index)
 {
-    (void)arg;
     if (reading.await_error == 0)
         reading.awaited[reading.awaited_count++] = index;
     return reading.await_error;
 }
 
-static int wire_report_damage(void *arg, uint64_t generation)
+static int wire_report_damage(void *, uint64_t generation)
 {
-    (void)arg;
     reading.damaged_generation = generation;
     reading.damage_count++;
     return 0;

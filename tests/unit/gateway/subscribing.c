@@ -10,25 +10,21 @@ struct subscribing subscribing;
 static char folder[] = "/tmp/insi-subscribers-XXXXXX", path[64];
 static struct subscriber_count *seats;
 
-static int on_subscribe(void *arg, const struct msg_subscribe *msg)
+static int on_subscribe(void *, const struct msg_subscribe *msg)
 {
-    (void)arg;
     subscribing.asked = *msg;
     subscribing.subscribed += subscribing.subscribe_error == 0;
     return subscribing.subscribe_error;
 }
 
-static int on_unsubscribe(void *arg, uint64_t number)
+static int on_unsubscribe(void *, uint64_t)
 {
-    (void)arg;
-    (void)number;
     subscribing.unsubscribed++;
     return 0;
 }
 
-static int on_credit(void *arg, uint64_t number, uint64_t bytes)
+static int on_credit(void *, uint64_t number, uint64_t bytes)
 {
-    (void)arg;
     if (subscribing.credit_error != 0)
         return subscribing.credit_error;
     if (number == 0)
@@ -38,9 +34,8 @@ static int on_credit(void *arg, uint64_t number, uint64_t bytes)
     return 0;
 }
 
-static bool on_check_apikeys(void *arg, struct apikey_refs *keys)
+static bool on_check_apikeys(void *, struct apikey_refs *keys)
 {
-    (void)arg;
     apikey_refs_begin_round(keys);
     for (struct apikey_ref *key; (key = apikey_refs_next(keys)) != NULL;) {
         if (subscribing.keys_are_gone)

@@ -14,9 +14,8 @@ static int wire_error;
 static uint64_t sent[256]; /* ids */
 static unsigned sent_count;
 
-static int wire_send(void *arg, const struct admin_call *call, uint64_t id)
+static int wire_send(void *, const struct admin_call *call, uint64_t id)
 {
-    (void)arg;
     cr_assert(call->kind != ADMIN_CALL_CHANGE ||
               slice_equal(call->change.name, slice_text("node3")));
     if (wire_error == 0)

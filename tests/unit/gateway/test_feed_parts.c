@@ -50,10 +50,9 @@ struct member {
 
 static struct member members[GROUPS];
 
-static void on_found(struct prefix_entry *keys, void *arg)
+static void on_found(struct prefix_entry *keys, void *)
 {
     const struct group *group = (const struct group *)keys;
-    (void)arg;
     for (unsigned i = 0; i < GROUPS; i++)
         members[i].is_found |= members[i].group == group;
 }

@@ -161,10 +161,9 @@ static void arrive(const struct on_its_way *one)
 
 /* ---- the way there ---- */
 
-static int wire_propose(void *arg, struct slice entry)
+static int wire_propose(void *, struct slice entry)
 {
     struct entry decoded;
-    (void)arg;
     cr_assert_lt(fake.way_count, WAY_MAX);
     cr_assert_eq(entry_decode(&decoded, entry), 0);
     fake.run_proposed += command_operation(decoded.parts[0].command) == COMMAND_PIECE_RUN;
@@ -181,24 +180,18 @@ static int wire_propose(void *arg, struct slice entry)
     return 0;
 }
 
-static int wire_recall(void *arg, enum proc worker, uint64_t session, uint64_t sequence)
+static int wire_recall(void *, enum proc, uint64_t, uint64_t)
 {
-    (void)arg;
-    (void)worker;
-    (void)session;
-    (void)sequence;
     return 0;
 }
 
-static uint32_t wire_level(void *arg)
+static uint32_t wire_level(void *)
 {
-    (void)arg;
     return fake.level;
 }
 
-static uint64_t count_bulk(void *arg, size_t bytes)
+static uint64_t count_bulk(void *, size_t bytes)
 {
-    (void)arg;
     return fake.bulk_rate == 0 ? 0 : fake_now_ns + bytes * NS_PER_S / fake.bulk_rate;
 }
 

@@ -20,64 +20,50 @@ static struct position asked; /* by the last SUBSCRIBE */
 static unsigned pings;
 static uint64_t reported; /* by the last ping; 0: nothing */
 
-static int on_subscribe(void *arg, const struct msg_subscribe *msg)
+static int on_subscribe(void *, const struct msg_subscribe *msg)
 {
-    (void)arg;
     number = msg->subscriber;
     asked = (struct position){msg->after, msg->after_extra};
     return 0;
 }
 
-static int on_unsubscribe(void *arg, uint64_t unused)
+static int on_unsubscribe(void *, uint64_t)
 {
-    (void)arg;
-    (void)unused;
     return 0;
 }
 
-static int on_credit(void *arg, uint64_t unused, uint64_t bytes)
+static int on_credit(void *, uint64_t, uint64_t)
 {
-    (void)arg;
-    (void)unused;
-    (void)bytes;
     return 0;
 }
 
-static bool on_check_apikeys(void *arg, struct apikey_refs *keys)
+static bool on_check_apikeys(void *, struct apikey_refs *)
 {
-    (void)arg;
-    (void)keys;
     return false;
 }
 
-static struct slice on_ping_at(struct subscriber *unused, uint64_t index)
+static struct slice on_ping_at(struct subscriber *, uint64_t index)
 {
-    (void)unused;
     reported = index;
     return slice_text("at");
 }
 
-static void on_write(struct subscriber *unused, const struct slice *pieces, unsigned count)
+static void on_write(struct subscriber *, const struct slice *pieces, unsigned)
 {
-    (void)unused;
-    (void)count;
     pings += slice_equal(pieces[0], slice_text("ping")) || slice_equal(pieces[0], slice_text("at"));
 }
 
-static void on_abort(struct subscriber *unused)
+static void on_abort(struct subscriber *)
 {
-    (void)unused;
 }
 
-static uint64_t on_taken(struct subscriber *unused)
+static uint64_t on_taken(struct subscriber *)
 {
-    (void)unused;
     return fake_now_ns; /* it lives */
 }
 
-static void on_placed(void *arg, int error)
+static void on_placed(void *, int error)
 {
-    (void)arg;
     cr_assert_eq(error, 0);
 }
 

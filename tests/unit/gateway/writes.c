@@ -9,11 +9,10 @@
 
 struct writes writes;
 
-static int wire_propose(void *arg, struct slice bytes)
+static int wire_propose(void *, struct slice bytes)
 {
     struct entry entry;
     struct command command;
-    (void)arg;
     if (writes.wire_error != 0)
         return writes.wire_error;
     cr_assert_eq(entry_decode(&entry, bytes), 0);
@@ -24,31 +23,27 @@ static int wire_propose(void *arg, struct slice bytes)
     return 0;
 }
 
-static int wire_recall(void *arg, enum proc worker, uint64_t session, uint64_t sequence)
+static int wire_recall(void *, enum proc worker, uint64_t session, uint64_t sequence)
 {
-    (void)arg;
     cr_assert_eq(session, inflight_session(writes.inflight));
     cr_assert(worker == PROC_STORAGE || writes_last()->operation == COMMAND_TRANSACTION);
     writes.recalled[writes.recall_count++] = sequence;
     return 0;
 }
 
-static uint32_t wire_level(void *arg)
+static uint32_t wire_level(void *)
 {
-    (void)arg;
     return writes.level;
 }
 
-static void wire_session_begun(void *arg)
+static void wire_session_begun(void *)
 {
-    (void)arg;
     writes.renewals++;
 }
 
-static void wire_unclaimed(void *arg, const struct command *command,
+static void wire_unclaimed(void *, const struct command *command,
                            const struct inflight_outcome *outcome)
 {
-    (void)arg;
     cr_assert(slice_equal(command->key, slice_text("key")));
     cr_assert_eq(outcome->error, 0);
     writes.unclaimed++;

@@ -7,9 +7,8 @@
 #include "insic/net/target.h"
 #include "tests/unit/insic/capture.h"
 
-static void refuse(const char *message, void *arg)
+static void refuse(const char *message, void *)
 {
-    (void)arg;
     cr_assert_fail("%s", message);
 }
 

@@ -21,10 +21,8 @@ static char logged[1 << 16];
 static size_t logged_len;
 static pthread_mutex_t logged_mutex = PTHREAD_MUTEX_INITIALIZER;
 
-static void ends_on_log(enum log_level level, const char *line, void *arg)
+static void ends_on_log(enum log_level, const char *line, void *)
 {
-    (void)level;
-    (void)arg;
     size_t len = strlen(line);
     pthread_mutex_lock(&logged_mutex);
     if (logged_len + len + 2 < sizeof(logged)) {

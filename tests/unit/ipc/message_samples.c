@@ -88,15 +88,13 @@ static int decode_event_place(union message *message, struct unpack *body)
     return msg_event_place_decode(&message->event_place, body);
 }
 
-static int send_rebuild(const union message *message)
+static int send_rebuild(const union message *)
 {
-    (void)message;
     return msg_rebuild_send(&link_);
 }
 
-static int decode_rebuild(union message *message, struct unpack *body)
+static int decode_rebuild(union message *, struct unpack *body)
 {
-    (void)message;
     return msg_rebuild_decode(body);
 }
 

@@ -353,11 +353,8 @@ Test(link, the_socket_is_for_its_owner_only)
     cr_assert_eq(status.st_mode & 0777, 0600);
 }
 
-static void ignore_message(void *arg, enum msg type, struct unpack *body)
+static void ignore_message(void *, enum msg, struct unpack *)
 {
-    (void)arg;
-    (void)type;
-    (void)body;
 }
 
 Test(link, a_folder_that_is_not_there_and_a_path_too_long_are_errors)
@@ -404,9 +401,8 @@ Test(link, another_node_is_refused_and_logged_once_on_both_sides)
 static struct loop *loop;
 static unsigned late_sends;
 
-static void send_late(void *arg)
+static void send_late(void *)
 {
-    (void)arg;
     if (link_is_up(gateway.link) && late_sends > 0) {
         late_sends--;
         cr_assert_eq(end_send(&gateway, 3 - late_sends), 0);

@@ -36,10 +36,9 @@ static const uint8_t *pattern_of(uint64_t number)
     return pattern + number % 251;
 }
 
-static void on_up(void *arg, const struct link_peer *peer)
+static void on_up(void *arg, const struct link_peer *)
 {
     struct side *side = arg;
-    (void)peer;
     side->sent = side->received = 0;
     side->ups++;
 }

@@ -33,9 +33,8 @@ static void close_loop(void)
 
 TestSuite(loop, .init = open_loop, .fini = close_loop, .timeout = 20);
 
-static void stop(void *arg)
+static void stop(void *)
 {
-    (void)arg;
     loop_stop(loop);
 }
 
@@ -92,9 +91,8 @@ Test(loop, timers_fire_in_the_order_of_their_due_times_and_cleared_ones_never)
 static struct loop_timer again_timer, victim_timer;
 static unsigned again_count, victim_count;
 
-static void fire_again(void *arg)
+static void fire_again(void *)
 {
-    (void)arg;
     loop_timer_clear(loop, &victim_timer);
     if (++again_count < 5)
         loop_timer_set(loop, &again_timer, loop_now_ns(loop)); /* due at once: next turn */
@@ -102,9 +100,8 @@ static void fire_again(void *arg)
         loop_stop(loop);
 }
 
-static void fire_victim(void *arg)
+static void fire_victim(void *)
 {
-    (void)arg;
     victim_count++;
 }
 
@@ -222,9 +219,8 @@ static struct {
     unsigned calls;
 } writable;
 
-static void on_writable(void *arg)
+static void on_writable(void *)
 {
-    (void)arg;
     if (++writable.calls == 3) {
         loop_watch_write(loop, writable.fd, false);
         loop_stop(loop);
@@ -260,20 +256,17 @@ Test(loop, a_descriptor_is_watched_for_writing_only_as_long_as_it_is_wanted)
 static unsigned runner_calls[3], runner_wishes;
 static struct loop_timer after_wishes;
 
-static void fire_nothing(void *arg)
+static void fire_nothing(void *)
 {
-    (void)arg;
 }
 
-static void run_first(void *arg)
+static void run_first(void *)
 {
-    (void)arg;
     runner_calls[0]++;
 }
 
-static void run_second(void *arg)
+static void run_second(void *)
 {
-    (void)arg;
     cr_assert_eq(runner_calls[1] + 1, runner_calls[0], "runners run in order of registration");
     runner_calls[1]++;
     if (runner_wishes > 0) {

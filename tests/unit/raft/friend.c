@@ -135,13 +135,10 @@ static void friend_on_clock(enum peer_message number, struct unpack *body)
     friend_end();
 }
 
-static void friend_on_message(void *arg, struct peer *from, enum peer_message number,
-                              struct unpack *body)
+static void friend_on_message(void *, struct peer *, enum peer_message number, struct unpack *body)
 {
     struct raft_message other;
     struct peer_forward_refused refused;
-    (void)arg;
-    (void)from;
     switch (number) {
     case PEER_APPEND:
         friend_on_append(body);
@@ -209,9 +206,8 @@ static void friend_on_message(void *arg, struct peer *from, enum peer_message nu
     }
 }
 
-static void friend_on_peer(void *arg, struct peer *peer)
+static void friend_on_peer(void *, struct peer *peer)
 {
-    (void)arg;
     friend_node.node = peer;
 }
 

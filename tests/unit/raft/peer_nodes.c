@@ -23,9 +23,8 @@ struct nodes nodes;
 
 /* ---- setting up ---- */
 
-static void nodes_on_config_error(const char *message, void *arg)
+static void nodes_on_config_error(const char *message, void *)
 {
-    (void)arg;
     cr_assert_fail("%s", message);
 }
 
@@ -54,9 +53,8 @@ static void nodes_parse(struct node *node, const char *secret, const char *extra
     buf_fini(&text);
 }
 
-static void nodes_on_turn_end(void *arg)
+static void nodes_on_turn_end(void *)
 {
-    (void)arg;
     for (unsigned i = 0; i < nodes.count; i++)
         if (nodes.list[i].peers)
             peers_flush(nodes.list[i].peers);
@@ -256,9 +254,8 @@ unsigned node_heard(unsigned i, uint64_t value)
 
 /* ---- turns ---- */
 
-static void nodes_stop(void *arg)
+static void nodes_stop(void *)
 {
-    (void)arg;
     loop_stop(nodes.loop);
 }
 

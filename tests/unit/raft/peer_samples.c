@@ -64,15 +64,12 @@ static int decode_welcome(union peer_any *message, struct unpack *body)
     return peer_welcome_decode(&message->hello, body);
 }
 
-static void pack_nothing(struct pack *pack, const union peer_any *message)
+static void pack_nothing(struct pack *, const union peer_any *)
 {
-    (void)pack;
-    (void)message;
 }
 
-static int decode_nothing(union peer_any *message, struct unpack *body)
+static int decode_nothing(union peer_any *, struct unpack *body)
 {
-    (void)message;
     return unpack_end(body);
 }
 

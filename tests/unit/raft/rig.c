@@ -22,9 +22,8 @@ struct rig rig;
 
 /* ---- setting up ---- */
 
-static void rig_on_config_error(const char *message, void *arg)
+static void rig_on_config_error(const char *message, void *)
 {
-    (void)arg;
     cr_assert_fail("%s", message);
 }
 

@@ -7,10 +7,9 @@
 #include "ipc/entry.h"
 #include "tests/unit/raft/rig.h"
 
-static void rig_gateway_on_up(void *arg, const struct link_peer *peer)
+static void rig_gateway_on_up(void *arg, const struct link_peer *)
 {
     struct rig_gateway *gateway = arg;
-    (void)peer;
     gateway->ups++;
     gateway->leaders = 0;
 }

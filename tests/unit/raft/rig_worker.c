@@ -20,10 +20,9 @@ void rig_resume(struct rig_worker *worker)
     cr_assert_eq(msg_resume_send(worker->link, &resume), 0);
 }
 
-static void rig_worker_on_up(void *arg, const struct link_peer *peer)
+static void rig_worker_on_up(void *arg, const struct link_peer *)
 {
     struct rig_worker *worker = arg;
-    (void)peer;
     worker->pending = 0;
     worker->held_bytes = 0;
     if (!worker->is_silent)

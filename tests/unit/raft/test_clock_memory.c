@@ -11,9 +11,8 @@ static char folder[64], path[96];
 static struct loop *loop;
 static struct clock_memory memory;
 
-static void on_turn(void *arg)
+static void on_turn(void *)
 {
-    (void)arg;
     if (!memory.is_storing)
         loop_stop(loop);
 }

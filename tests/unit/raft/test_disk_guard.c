@@ -14,19 +14,15 @@ static unsigned measurements;
 static int measure_error;
 static struct disk_guard guard;
 
-static int guard_measure(const char *folder, struct disk_space *out)
+static int guard_measure(const char *, struct disk_space *out)
 {
-    (void)folder;
     measurements++;
     *out = space;
     return measure_error;
 }
 
-static void guard_ignore_line(enum log_level level, const char *line, void *arg)
+static void guard_ignore_line(enum log_level, const char *, void *)
 {
-    (void)level;
-    (void)line;
-    (void)arg;
 }
 
 static void guard_setup(void)

@@ -18,10 +18,9 @@ static char folder[64], board_path[96];
 static unsigned proposals;
 static uint32_t proposed; /* the last one */
 
-static void on_propose(void *arg, struct slice bytes)
+static void on_propose(void *, struct slice bytes)
 {
     struct entry entry;
-    (void)arg;
     cr_assert_eq(entry_decode(&entry, bytes), 0);
     cr_assert_eq(entry.session, 0);
     cr_assert_eq(entry.part_count, PROC_WORKER_COUNT);
@@ -29,9 +28,8 @@ static void on_propose(void *arg, struct slice bytes)
     proposed = entry.level;
 }
 
-static void on_turn(void *arg)
+static void on_turn(void *)
 {
-    (void)arg;
     if (level.options.group)
         level_turn(&level, 0);
 }

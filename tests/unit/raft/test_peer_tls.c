@@ -10,9 +10,8 @@
 static struct cable cable;
 static unsigned pieces_turns;
 
-static void pieces_on_turn(void *arg)
+static void pieces_on_turn(void *)
 {
-    (void)arg;
     pieces_turns++;
 }
 

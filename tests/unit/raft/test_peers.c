@@ -438,10 +438,8 @@ Test(peers, a_peer_that_takes_nothing_costs_its_bound_and_is_given_up, TIMING)
 
 static unsigned peers_ended;
 
-static void peers_count_log(enum log_level level, const char *line, void *arg)
+static void peers_count_log(enum log_level, const char *line, void *)
 {
-    (void)level;
-    (void)arg;
     peers_ended += strstr(line, "event=peer_") != NULL;
 }
 
@@ -526,10 +524,8 @@ Test(peers, frames_do_not_repeat_a_failed_handshake)
 
 static unsigned logged_ups, logged_downs; /* about node1 */
 
-static void count_line(enum log_level level, const char *line, void *arg)
+static void count_line(enum log_level, const char *line, void *)
 {
-    (void)level;
-    (void)arg;
     logged_ups += strstr(line, "event=peer_up peer=node1") != NULL;
     logged_downs += strstr(line, "event=peer_down peer=node1") != NULL;
 }

@@ -54,10 +54,8 @@ Test(read_requests, of_a_turn_share_one)
     read_requests_fini(&reads);
 }
 
-static void requests_ignore(const struct request_origin *origin, void *arg)
+static void requests_ignore(const struct request_origin *, void *)
 {
-    (void)origin;
-    (void)arg;
 }
 
 Test(read_requests, are_bounded)

@@ -23,9 +23,8 @@ static struct loop *loop;
 static int supervisor_fd;
 static uint64_t cut_index;
 
-static void cut_log(void *arg, uint64_t index)
+static void cut_log(void *, uint64_t index)
 {
-    (void)arg;
     cut_index = index;
     wal_cut(folder.wal, index, 1);
 }

@@ -17,11 +17,8 @@ static const struct snapshot_reading reading = {.folder = folder};
 static struct snapshot_list list;
 static const uint8_t cluster[WAL_CLUSTER_BYTES] = "the cluster";
 
-static void swallow_log(enum log_level level, const char *line, void *arg)
+static void swallow_log(enum log_level, const char *, void *)
 {
-    (void)level;
-    (void)line;
-    (void)arg;
 }
 
 static void setup(void)

@@ -403,14 +403,12 @@ Test(snapshot_transfer, a_snapshot_removed_while_it_is_sent_is_sent_to_the_end)
 
 static bool has_helper_caught_up;
 
-static void do_nothing(struct helper_job *job)
+static void do_nothing(struct helper_job *)
 {
-    (void)job;
 }
 
-static void on_caught_up(struct helper_job *job)
+static void on_caught_up(struct helper_job *)
 {
-    (void)job;
     has_helper_caught_up = true;
 }
 

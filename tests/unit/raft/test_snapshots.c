@@ -22,9 +22,8 @@ struct last_job {
     struct loop *loop;
 };
 
-static void last_run(struct helper_job *job)
+static void last_run(struct helper_job *)
 {
-    (void)job;
 }
 
 static void last_done(struct helper_job *job)

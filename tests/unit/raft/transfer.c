@@ -16,11 +16,8 @@
 
 struct transfer transfer;
 
-static void swallow_log(enum log_level level, const char *line, void *arg)
+static void swallow_log(enum log_level, const char *, void *)
 {
-    (void)level;
-    (void)line;
-    (void)arg;
 }
 
 /* ---- the connection ---- */
@@ -112,9 +109,8 @@ void transfer_deliver(bool to_receiver, enum peer_message number, const struct b
     }
 }
 
-static void on_runner(void *arg)
+static void on_runner(void *)
 {
-    (void)arg;
     if (transfer.send)
         snapshot_send_resume(transfer.send);
     for (unsigned i = 0; i < 8 && transfer.count > 0 && !transfer.holds; i++) {
@@ -143,18 +139,16 @@ static bool is_busy(void)
     return transfer.busy_every > 0 && ++tries % transfer.busy_every == 0;
 }
 
-static int send_offer(void *arg, const struct peer_snapshot_offer *offer)
+static int send_offer(void *, const struct peer_snapshot_offer *offer)
 {
-    (void)arg;
     if (is_busy())
         return E_BUSY;
     peer_snapshot_offer_pack(begin_message(true, PEER_SNAPSHOT_OFFER), offer);
     return 0;
 }
 
-static int send_chunk(void *arg, const struct peer_snapshot_chunk *chunk)
+static int send_chunk(void *, const struct peer_snapshot_chunk *chunk)
 {
-    (void)arg;
     if (is_busy())
         return E_BUSY;
     const uint64_t unacked_bytes = chunk->position + chunk->bytes.len - transfer.acked;
@@ -163,16 +157,14 @@ static int send_chunk(void *arg, const struct peer_snapshot_chunk *chunk)
     return 0;
 }
 
-static int send_abort(void *arg, const struct peer_snapshot_abort *abort)
+static int send_abort(void *, const struct peer_snapshot_abort *abort)
 {
-    (void)arg;
     peer_snapshot_abort_pack(begin_message(true, PEER_SNAPSHOT_ABORT), abort);
     return 0;
 }
 
-static void on_ended(void *arg, int error)
+static void on_ended(void *, int error)
 {
-    (void)arg;
     transfer.error = error;
     transfer.sent += error == 0 ? 1 : 0;
     transfer.failed += error == 0 ? 0 : 1;
@@ -181,31 +173,27 @@ static void on_ended(void *arg, int error)
 
 /* ---- the receiver's hooks ---- */
 
-static void answer_ack(void *arg, uint64_t to, const struct peer_snapshot_ack *ack)
+static void answer_ack(void *, uint64_t to, const struct peer_snapshot_ack *ack)
 {
-    (void)arg;
     cr_assert_eq(to, TRANSFER_SENDER);
     peer_snapshot_ack_pack(begin_message(false, PEER_SNAPSHOT_ACK), ack);
 }
 
-static void answer_abort(void *arg, uint64_t to, const struct peer_snapshot_abort *abort)
+static void answer_abort(void *, uint64_t to, const struct peer_snapshot_abort *abort)
 {
-    (void)arg;
     cr_assert_eq(to, TRANSFER_SENDER);
     peer_snapshot_abort_pack(begin_message(false, PEER_SNAPSHOT_ABORT), abort);
 }
 
-static int judge(void *arg, uint64_t from, uint64_t term, const struct snapshot *snapshot)
+static int judge(void *, uint64_t from, uint64_t term, const struct snapshot *snapshot)
 {
-    (void)arg;
     cr_assert_eq(from, TRANSFER_SENDER);
     cr_assert_geq(term, snapshot->term);
     return transfer.judgement;
 }
 
-static void on_received(void *arg, uint64_t from, uint64_t term, struct snapshot *snapshot)
+static void on_received(void *, uint64_t from, uint64_t term, struct snapshot *snapshot)
 {
-    (void)arg;
     transfer.received++;
     transfer.received_index = snapshot->index;
     transfer.received_from = from;
@@ -312,9 +300,8 @@ void transfer_begin(void)
     transfer.send = snapshot_send_new(&options);
 }
 
-static void on_stop(void *arg)
+static void on_stop(void *)
 {
-    (void)arg;
     loop_stop(transfer.loop);
 }
 

@@ -241,10 +241,9 @@ static void put_apikey(uint8_t first, const char *name)
     put_raw(apikeys, hash, sizeof(hash), record, SCOPE_BYTES + 16 + text.len);
 }
 
-static bool visit_apikey(const uint8_t hash[SHA256_BYTES], const struct apikey_view *key, void *arg)
+static bool visit_apikey(const uint8_t[SHA256_BYTES], const struct apikey_view *key, void *arg)
 {
     struct visit *visit = arg;
-    (void)hash;
     strncat(visit->text, key->name.data, key->name.len);
     return --visit->left > 0;
 }

@@ -17,11 +17,8 @@
 
 static char folder[64];
 
-static void swallow_log(enum log_level level, const char *line, void *arg)
+static void swallow_log(enum log_level, const char *, void *)
 {
-    (void)level;
-    (void)line;
-    (void)arg;
 }
 
 static void make_folder(void)
@@ -465,10 +462,9 @@ Test(map, a_writer_killed_within_a_transaction_leaves_the_last_commit)
     map_close(&reader);
 }
 
-static int commit_pairs(int from, int to)
+static int commit_pairs(int, int to)
 {
     struct map *map = NULL;
-    (void)from;
     if (map_open_writer(&map, folder, MAP_VALUES) != 0)
         return 1;
     for (uint64_t n = 1;; n++) {

@@ -124,12 +124,9 @@ static void change_all(unsigned count, size_t bytes)
     change_some(0, count, bytes);
 }
 
-static int skip_record(enum map_database database, const MDB_val *key, const MDB_val *data,
-                       void *arg)
+static int skip_record(enum map_database, const MDB_val *, const MDB_val *data, void *arg)
 {
     unsigned *sum = arg; /* reads every page */
-    (void)database;
-    (void)key;
     for (size_t at = 0; at < data->mv_size; at += 4096)
         *sum += ((const uint8_t *)data->mv_data)[at];
     return 0;

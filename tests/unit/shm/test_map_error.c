@@ -12,9 +12,8 @@
 
 static char logged[LOG_LINE_BYTES];
 
-static void keep_line(enum log_level level, const char *line, void *arg)
+static void keep_line(enum log_level level, const char *line, void *)
 {
-    (void)arg;
     cr_assert_eq(level, LOG_LEVEL_ERROR);
     strncpy(logged, line, sizeof(logged) - 1);
 }

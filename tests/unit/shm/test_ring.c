@@ -17,11 +17,8 @@ static struct ring ring;
 static const struct scope scope = {"0123456789abcde"};
 static char seen[4096]; /* "index:topic=data@date " of each event that was shown */
 
-static void swallow_log(enum log_level level, const char *line, void *arg)
+static void swallow_log(enum log_level, const char *, void *)
 {
-    (void)level;
-    (void)line;
-    (void)arg;
 }
 
 static void begin(void)
@@ -246,11 +243,10 @@ static void append_many(uint64_t index, unsigned count)
         cr_assert_eq(append(index, "t", "1"), 0);
 }
 
-static int show_position(const struct ring_event *event, void *arg)
+static int show_position(const struct ring_event *event, void *)
 {
     char text[POSITION_TEXT_BYTES];
     size_t len = strlen(seen);
-    (void)arg;
     snprintf(seen + len, sizeof(seen) - len, "%s ", position_format(ring_after(event), text));
     return 0;
 }

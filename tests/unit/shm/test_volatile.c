@@ -16,11 +16,8 @@ static struct map *map;
 static MDB_txn *txn;
 static const struct scope scope = {"0123456789abcde"};
 
-static void swallow_log(enum log_level level, const char *line, void *arg)
+static void swallow_log(enum log_level, const char *, void *)
 {
-    (void)level;
-    (void)line;
-    (void)arg;
 }
 
 static void open_map(void)
@@ -85,18 +82,14 @@ Test(volatile_map, what_is_due_at_the_same_time_is_in_the_order_of_the_log)
     cr_assert_eq(cache_due_deadline_ms(cache_due(UINT64_MAX, 0)), UINT64_MAX >> 17);
 }
 
-static bool count_one(struct slice key, const struct cache_view *entry, void *arg)
+static bool count_one(struct slice, const struct cache_view *, void *arg)
 {
-    (void)key;
-    (void)entry;
     ++*(unsigned *)arg;
     return true;
 }
 
-static bool pass_over(struct slice key, void *arg)
+static bool pass_over(struct slice, void *)
 {
-    (void)key;
-    (void)arg;
     return true;
 }
 

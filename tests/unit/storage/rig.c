@@ -25,10 +25,9 @@ static struct loop_timer turn_timer;
 
 /* ---- the process ---- */
 
-static void on_control(void *arg)
+static void on_control(void *)
 {
     char byte;
-    (void)arg;
     while (recv(rig.control, &byte, 1, MSG_DONTWAIT) == 1) {
         rig.is_ready = rig.is_ready || byte == PROC_CONTROL_READY;
         rig.heartbeats += byte == PROC_CONTROL_HEARTBEAT ? 1 : 0;
@@ -206,10 +205,9 @@ static void on_made(struct unpack *body)
     rig.made.sum = slice_of(rig.made_sum, rig.made.sum.len);
 }
 
-static void on_raft_message(void *arg, enum msg type, struct unpack *body)
+static void on_raft_message(void *, enum msg type, struct unpack *body)
 {
     struct msg_applied applied;
-    (void)arg;
     switch (type) {
     case MSG_RESUME:
         on_resume(body);
@@ -295,9 +293,8 @@ static void on_applied_at(struct unpack *body)
     rig.applied_at_index = msg.index;
 }
 
-static void on_gateway_message(void *arg, enum msg type, struct unpack *body)
+static void on_gateway_message(void *, enum msg type, struct unpack *body)
 {
-    (void)arg;
     if (type == MSG_RESULT)
         on_result(body);
     else if (type == MSG_APPLIED_AT)
@@ -309,10 +306,8 @@ static void on_gateway_message(void *arg, enum msg type, struct unpack *body)
     loop_stop(rig.loop);
 }
 
-static void on_gateway_up(void *arg, const struct link_peer *peer)
+static void on_gateway_up(void *, const struct link_peer *)
 {
-    (void)arg;
-    (void)peer;
     if (!rig.is_anonymous)
         rig_send_session(RIG_SESSION);
 }
@@ -381,9 +376,8 @@ uint64_t rig_bump(const char *key)
 
 /* ---- turns ---- */
 
-static void stop_turn(void *arg)
+static void stop_turn(void *)
 {
-    (void)arg;
     loop_stop(rig.loop);
 }
 
@@ -424,10 +418,8 @@ const char *rig_read(const char *key)
     return text;
 }
 
-static bool count_one(struct slice key, const struct value_view *value, void *arg)
+static bool count_one(struct slice, const struct value_view *, void *arg)
 {
-    (void)key;
-    (void)value;
     (*(unsigned *)arg)++;
     return true;
 }
@@ -447,9 +439,8 @@ unsigned rig_count_keys(const struct scope *scope)
 
 /* ---- setup ---- */
 
-static void on_config_error(const char *message, void *arg)
+static void on_config_error(const char *message, void *)
 {
-    (void)arg;
     cr_assert(false, "%s", message);
 }
 

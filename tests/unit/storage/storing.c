@@ -27,11 +27,8 @@ static const struct worker_kind kind = {.proc = PROC_STORAGE,
                                         .apply = storage_apply,
                                         .arg = &storage};
 
-static void swallow_log(enum log_level level, const char *line, void *arg)
+static void swallow_log(enum log_level, const char *, void *)
 {
-    (void)level;
-    (void)line;
-    (void)arg;
 }
 
 static void open_all(void)
@@ -159,10 +156,8 @@ const char *get(const char *key, uint64_t *index)
     return error == 0 ? text : NULL;
 }
 
-static bool count_one(struct slice key, const struct value_view *value, void *arg)
+static bool count_one(struct slice, const struct value_view *, void *arg)
 {
-    (void)key;
-    (void)value;
     (*(unsigned *)arg)++;
     return true;
 }

@@ -652,9 +652,8 @@ Test(locks, the_same_log_reaches_the_same_state_state_whatever_is_restarted)
     }
 }
 
-static void count_waiter(const struct waiter_view *waiter, void *arg)
+static void count_waiter(const struct waiter_view *, void *arg)
 {
-    (void)waiter;
     ++*(unsigned *)arg;
 }
 

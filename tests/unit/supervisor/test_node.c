@@ -41,9 +41,8 @@ static void remove_folder(void)
     cr_expect_eq(path_remove_tree(folder), 0);
 }
 
-static void report(const char *message, void *arg)
+static void report(const char *message, void *)
 {
-    (void)arg;
     cr_assert_fail("%s", message);
 }
 

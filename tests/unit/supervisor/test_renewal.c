@@ -99,9 +99,8 @@ static void configure(const char *tls)
     cr_assert_eq(fclose(out), 0);
 }
 
-static void ignore(bool is_warning, const char *message, void *arg)
+static void ignore(bool is_warning, const char *message, void *)
 {
-    (void)arg;
     cr_assert(is_warning, "%s", message);
 }
 

@@ -20,10 +20,9 @@ static struct map *map;
 static struct buf command_bytes;
 static char detail[200 << 10];
 
-static int apply_next_to_nothing(void *arg, const struct apply_context *context,
+static int apply_next_to_nothing(void *, const struct apply_context *context,
                                  struct command *command, struct worker_result *result)
 {
-    (void)arg;
     cr_assert_not_null(context->txn);
     applied_count++;
     applied_level = context->level;
@@ -39,9 +38,8 @@ static int apply_next_to_nothing(void *arg, const struct apply_context *context,
     return 0;
 }
 
-static int store_nothing(void *arg, const struct map *into, MDB_txn *txn)
+static int store_nothing(void *, const struct map *into, MDB_txn *txn)
 {
-    (void)arg;
     cr_assert(into == map && txn != NULL);
     stored_count++;
     return 0;
@@ -52,11 +50,8 @@ static const struct worker_kind kind = {.proc = PROC_STORAGE,
                                         .apply = apply_next_to_nothing,
                                         .store = store_nothing};
 
-static void swallow_log(enum log_level level, const char *line, void *arg)
+static void swallow_log(enum log_level, const char *, void *)
 {
-    (void)level;
-    (void)line;
-    (void)arg;
 }
 
 static void open_applier(void)

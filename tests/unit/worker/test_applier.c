@@ -394,13 +394,9 @@ Test(applier, a_kind_without_commands_knows_none)
     applier_close(&other);
 }
 
-static int fail_to_apply(void *arg, const struct apply_context *context, struct command *command,
-                         struct worker_result *result)
+static int fail_to_apply(void *, const struct apply_context *, struct command *,
+                         struct worker_result *)
 {
-    (void)arg;
-    (void)context;
-    (void)command;
-    (void)result;
     return E_IO;
 }
 

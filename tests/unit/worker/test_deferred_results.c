@@ -9,10 +9,9 @@
 
 /* What the kind's apply does: VALUE_SET waits; VALUE_DELETE finishes number 2 of SESSION with its
  * key as the detail, and returns the error of that as its own result. */
-static int apply_or_finish(void *arg, const struct apply_context *context, struct command *command,
+static int apply_or_finish(void *, const struct apply_context *context, struct command *command,
                            struct worker_result *result)
 {
-    (void)arg;
     applied_count++;
     if (command->operation == COMMAND_VALUE_SET)
         result->error = E_WAITING;

@@ -7,11 +7,10 @@ TestSuite(rows, .init = applying_init, .fini = applying_fini, .timeout = 60);
 enum deed { ASKS = 1, WRITES = 2, REPORTS = 4, COPIES = 8 };
 static unsigned deeds;
 
-static int apply_deeds(void *arg, const struct apply_context *context, struct command *command,
+static int apply_deeds(void *, const struct apply_context *context, struct command *command,
                        struct worker_result *result)
 {
     const struct value_view value = {command->value, context->index};
-    (void)arg;
     if (deeds & ASKS)
         cr_assert_eq(usage_admit_put(context, MAP_VALUES_DB, command, 1, result), 0);
     if (deeds & WRITES)

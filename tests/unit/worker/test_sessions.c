@@ -331,9 +331,8 @@ Test(sessions, a_result_can_be_recalled_until_it_is_passed)
 static uint64_t recalled[16];
 static unsigned recalled_count;
 
-static void on_recalled(void *arg, uint64_t sequence, const struct session_result *result)
+static void on_recalled(void *, uint64_t sequence, const struct session_result *result)
 {
-    (void)arg;
     cr_assert_lt(recalled_count, 16);
     recalled[recalled_count++] = sequence;
     cr_assert_eq(result->index, sequence <= 3 ? sequence : sequence - 2); /* as applied below */

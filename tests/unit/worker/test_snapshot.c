@@ -23,10 +23,8 @@ static struct map *map;
 static uint64_t next_index;
 static unsigned errors_logged;
 
-static void swallow_log(enum log_level level, const char *line, void *arg)
+static void swallow_log(enum log_level level, const char *, void *)
 {
-    (void)line;
-    (void)arg;
     errors_logged += level == LOG_LEVEL_ERROR;
 }
 

@@ -21,9 +21,8 @@ static char parent[64], folder[80];
 static uint64_t token;    /* identifies the run */
 static char warned[4096]; /* what was logged as a warning or worse */
 
-static void keep_warnings(enum log_level level, const char *line, void *arg)
+static void keep_warnings(enum log_level level, const char *line, void *)
 {
-    (void)arg;
     if (level >= LOG_LEVEL_WARN)
         strncat(warned, line, sizeof(warned) - strlen(warned) - 1);
 }
@@ -46,9 +45,8 @@ TestSuite(store, .init = make_folder, .fini = remove_folder, .timeout = 30);
 
 static unsigned losses;
 
-static void on_losing(void *arg)
+static void on_losing(void *)
 {
-    (void)arg;
     losses++;
 }
 
