@@ -13,13 +13,13 @@
 struct map_build;
 
 /* The file is empty or does not exist. */
-int map_build_begin(struct map_build **out, const char *path, enum map_kind kind);
-int map_build_add(struct map_build *build, enum map_database database, const MDB_val *key,
-                  const MDB_val *data);
+[[nodiscard]] int map_build_begin(struct map_build **out, const char *path, enum map_kind kind);
+[[nodiscard]] int map_build_add(struct map_build *build, enum map_database database,
+                                const MDB_val *key, const MDB_val *data);
 /* Hands all that was added to the file system; end: the size of the file now. */
-int map_build_flush(struct map_build *build, uint64_t *end);
+[[nodiscard]] int map_build_flush(struct map_build *build, uint64_t *end);
 /* The file is complete, though not yet on the disk. sum: the checksum of its records. */
-int map_build_finish(struct map_build *build, uint64_t sum, uint64_t *bytes);
+[[nodiscard]] int map_build_finish(struct map_build *build, uint64_t sum, uint64_t *bytes);
 void map_build_close(struct map_build **build); /* at any time; accepts NULL */
 
 #endif

@@ -38,7 +38,8 @@ static inline uint32_t map_checksum_of(uint32_t seed, const MDB_val *key, const 
 /* These take a write transaction, and return LMDB's codes. Each one that changes anything must
  * store. MDB_CORRUPTED: the record names another state, although the map's level keeps older
  * releases out. */
-int map_checksum_load(struct map_checksum *out, MDB_txn *txn, MDB_dbi meta);
-int map_checksum_store(const struct map_checksum *checksum, MDB_txn *txn, MDB_dbi meta);
+[[nodiscard]] int map_checksum_load(struct map_checksum *out, MDB_txn *txn, MDB_dbi meta);
+[[nodiscard]] int map_checksum_store(const struct map_checksum *checksum, MDB_txn *txn,
+                                     MDB_dbi meta);
 
 #endif

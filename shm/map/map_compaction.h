@@ -27,7 +27,7 @@ struct map_usage {
     uint64_t records;       /* number of records in the state */
     uint64_t changed; /* records changed since the map was opened or the last compaction began */
 };
-int map_usage(struct map *map, struct map_usage *out);
+[[nodiscard]] int map_usage(struct map *map, struct map_usage *out);
 uint64_t map_used_bytes(const struct map_usage *usage); /* size of the pages in use */
 /* The new map of a compaction is hardly larger than this. */
 uint64_t map_compaction_new_bytes(const struct map_usage *usage);
@@ -39,7 +39,8 @@ struct map_compaction;
 void map_compaction_begin(struct map_compaction **out, struct map *map, struct map *to);
 /* Copies about 256 KiB, but ends after limit_ns. is_over: both maps hold the same. They continue to
  * do so, until the owner's commits change a large value, which takes further steps. */
-int map_compaction_step(struct map_compaction *compaction, uint64_t limit_ns, bool *is_over);
+[[nodiscard]] int map_compaction_step(struct map_compaction *compaction, uint64_t limit_ns,
+                                      bool *is_over);
 bool map_compaction_is_over(const struct map_compaction *compaction);
 /* Returns the bytes of large values that have pages in the new map, but are not copied yet. */
 uint64_t map_compaction_missing_bytes(const struct map_compaction *compaction);

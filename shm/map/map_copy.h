@@ -25,7 +25,7 @@ struct map_copy;
 
 /* For the owner, with no transaction open: begins a copy of the committed state. A map can have one
  * copy at a time. E_IO, E_CORRUPT. */
-int map_copy_begin(struct map_copy **out, struct map *map);
+[[nodiscard]] int map_copy_begin(struct map_copy **out, struct map *map);
 /* For the owner, when reading has ended and no transaction is open. Each later commit removes old
  * records for about a millisecond, until map_copy_has_kept returns false. */
 void map_copy_release(struct map_copy *copy);
@@ -50,8 +50,8 @@ void map_copy_continue(struct map_copy *copy);
  * an old record, and the copy has to end. */
 typedef int map_copy_visit_fn(enum map_database database, const MDB_val *key, const MDB_val *data,
                               void *arg);
-int map_copy_read(struct map_copy *copy, uint64_t bytes, map_copy_visit_fn *visit, void *arg,
-                  bool *is_over);
+[[nodiscard]] int map_copy_read(struct map_copy *copy, uint64_t bytes, map_copy_visit_fn *visit,
+                                void *arg, bool *is_over);
 
 /* How many bytes have been read. For the thread that reads. */
 uint64_t map_copy_read_bytes(const struct map_copy *copy);

@@ -4,13 +4,13 @@
 
 /* 0, E_NOT_FOUND, E_VERSION, E_CORRUPT (bytes that LMDB cannot have written), E_IO (all others).
  * Logs nothing. */
-int map_error_of(int lmdb_error);
+[[nodiscard]] int map_error_of(int lmdb_error);
 
 /* Logs map_corrupt or map_failed, with LMDB's text. call: such as "put". folder: the map's; may be
  * NULL in a process that has only one. */
 void map_error_log(const char *folder, const char *call, int lmdb_error);
 
 /* Like map_error_of, but logs errors, and a record that is not found is E_CORRUPT. */
-int map_error_unless_done(const char *call, int lmdb_error);
+[[nodiscard]] int map_error_unless_done(const char *call, int lmdb_error);
 
 #endif

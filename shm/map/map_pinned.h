@@ -37,7 +37,8 @@ struct map_pinned { /* zeros: none */
 
 /* In the open transaction, before the record changes. into: reserved for one byte and the value.
  * Returns 0 or LMDB's error. */
-int map_pinned_add(struct map_pinned *pinned, MDB_env *env, const MDB_val *value, uint8_t *into);
+[[nodiscard]] int map_pinned_add(struct map_pinned *pinned, MDB_env *env, const MDB_val *value,
+                                 uint8_t *into);
 /* In the open transaction, before the record at `into` is deleted, complete or not: its pages are
  * about to be used for others. */
 void map_pinned_drop(struct map_pinned *pinned, const uint8_t *into);

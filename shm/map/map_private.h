@@ -81,9 +81,9 @@ bool map_is_state(enum map_kind kind, unsigned database);
 bool map_persists(enum map_kind kind, unsigned database);
 uint64_t map_stat_bytes(const MDB_stat *stat); /* size of a database's pages */
 /* Logs E_CORRUPT and E_IO; the others are for the caller to judge. */
-int map_error(const struct map *map, const char *what, int lmdb_error);
+[[nodiscard]] int map_error(const struct map *map, const char *what, int lmdb_error);
 /* Renews a read transaction, and repeats that until its number and its roots belong together. LMDB
  * reads them one after the other. E_IO, E_CORRUPT. */
-int map_renew(const struct map *map, MDB_txn *txn);
+[[nodiscard]] int map_renew(const struct map *map, MDB_txn *txn);
 
 #endif

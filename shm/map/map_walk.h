@@ -18,7 +18,8 @@ struct map_place { /* everything before this key of this database has been passe
     uint8_t key[MAP_KEY_BYTES];
 };
 
-int map_key_order(const MDB_val *a, const void *b, size_t b_len); /* LMDB's: below 0, 0, above */
+[[nodiscard]] int map_key_order(const MDB_val *a, const void *b,
+                                size_t b_len); /* LMDB's: below 0, 0, above */
 
 void map_place_enter(struct map_place *place, unsigned database);   /* before its first key */
 void map_place_follow(struct map_place *place, const MDB_val *key); /* right after this key */
@@ -56,6 +57,6 @@ void map_gaps_add(struct map_gaps *gaps, unsigned database, const MDB_val *key, 
 void map_gaps_remove(struct map_gaps *gaps, unsigned database, const MDB_val *key);
 /* Copies the next piece of the first gap's value. E_CORRUPT: the two values have other sizes than
  * the gap. */
-int map_gaps_fill(struct map_gaps *gaps, const MDB_val *from, const MDB_val *into);
+[[nodiscard]] int map_gaps_fill(struct map_gaps *gaps, const MDB_val *from, const MDB_val *into);
 
 #endif

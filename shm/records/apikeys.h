@@ -44,47 +44,51 @@ struct apikey_place { /* the order of lists, which is the same on every node */
 
 /* ---- records ---- */
 
-int apikey_find(MDB_txn *txn, MDB_dbi apikeys, const uint8_t hash[SHA256_BYTES],
-                struct apikey_view *out);
-int apikey_find_id(MDB_txn *txn, MDB_dbi apikeys, const struct token_id *id,
-                   struct apikey_view *out);
-int apikey_find_keyless(MDB_txn *txn, MDB_dbi keyless, const struct scope *scope,
-                        struct apikey_view *out);
+[[nodiscard]] int apikey_find(MDB_txn *txn, MDB_dbi apikeys, const uint8_t hash[SHA256_BYTES],
+                              struct apikey_view *out);
+[[nodiscard]] int apikey_find_id(MDB_txn *txn, MDB_dbi apikeys, const struct token_id *id,
+                                 struct apikey_view *out);
+[[nodiscard]] int apikey_find_keyless(MDB_txn *txn, MDB_dbi keyless, const struct scope *scope,
+                                      struct apikey_view *out);
 
 /* Visits the API keys in the order of their hashes, from the first one after `after` (NULL: from
  * the beginning), until visit returns false. */
 typedef bool apikey_visit_fn(const uint8_t hash[SHA256_BYTES], const struct apikey_view *key,
                              void *arg);
-int apikey_scan(MDB_txn *txn, MDB_dbi apikeys, const uint8_t *after, apikey_visit_fn *visit,
-                void *arg);
+[[nodiscard]] int apikey_scan(MDB_txn *txn, MDB_dbi apikeys, const uint8_t *after,
+                              apikey_visit_fn *visit, void *arg);
 
 /* The keys of a deleted scope stay in the map until it is purged. E_NOT_FOUND: it was deleted. */
-int apikey_check_scope(const struct map *map, MDB_txn *txn, const struct scope *scope);
+[[nodiscard]] int apikey_check_scope(const struct map *map, MDB_txn *txn,
+                                     const struct scope *scope);
 
 /* For the writer. apikey_put returns E_EXISTS, and changes nothing, if the hash has a record. */
 MDB_val apikey_encode(uint8_t out[APIKEY_RECORD_BYTES], const struct apikey_view *key);
-int apikey_put(MDB_txn *txn, MDB_dbi apikeys, const uint8_t hash[SHA256_BYTES],
-               const struct apikey_view *key);
+[[nodiscard]] int apikey_put(MDB_txn *txn, MDB_dbi apikeys, const uint8_t hash[SHA256_BYTES],
+                             const struct apikey_view *key);
 
 /* ---- indexes ---- */
 
-int apikey_all_are_indexed(MDB_txn *txn, MDB_dbi apikeys, MDB_dbi scope_apikeys, bool *out);
+[[nodiscard]] int apikey_all_are_indexed(MDB_txn *txn, MDB_dbi apikeys, MDB_dbi scope_apikeys,
+                                         bool *out);
 
 MDB_val apikey_order_key(uint8_t out[APIKEY_ORDER_BYTES], const struct apikey_place *place);
-int apikey_next_place(const struct map *map, MDB_txn *txn, struct apikey_place *place);
+[[nodiscard]] int apikey_next_place(const struct map *map, MDB_txn *txn,
+                                    struct apikey_place *place);
 /* The key or keyless scope at a place, unless its scope was deleted. */
-int apikey_find_place(const struct map *map, MDB_txn *txn, const struct apikey_place *place,
-                      struct apikey_view *out);
+[[nodiscard]] int apikey_find_place(const struct map *map, MDB_txn *txn,
+                                    const struct apikey_place *place, struct apikey_view *out);
 
 /* Finds a key of the scope that is not an alias, and not `except`, which may be NULL. */
-int apikey_find_in_scope(MDB_txn *txn, MDB_dbi scope_apikeys, const struct scope *scope,
-                         const struct token_id *except, struct token_id *out);
+[[nodiscard]] int apikey_find_in_scope(MDB_txn *txn, MDB_dbi scope_apikeys,
+                                       const struct scope *scope, const struct token_id *except,
+                                       struct token_id *out);
 
 struct apikey_aliases {
     struct token_id ids[LIMIT_APIKEY_ALIASES];
     unsigned count;
 };
-int apikey_aliases(MDB_txn *txn, MDB_dbi scope_apikeys, const struct scope *scope,
-                   const struct token_id *parent, struct apikey_aliases *out);
+[[nodiscard]] int apikey_aliases(MDB_txn *txn, MDB_dbi scope_apikeys, const struct scope *scope,
+                                 const struct token_id *parent, struct apikey_aliases *out);
 
 #endif

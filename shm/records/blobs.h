@@ -36,12 +36,12 @@ struct blob_view {
 };
 
 /* The record of a blob has the layout of a value, so value_scan lists blobs. */
-int blob_view_of(const struct value_view *record, struct blob_view *out);
+[[nodiscard]] int blob_view_of(const struct value_view *record, struct blob_view *out);
 /* After E_NOT_FOUND, *out is all zero. */
-int blob_get(const struct map *map, MDB_txn *txn, const struct scope *scope, struct slice key,
-             struct blob_view *out);
-int blob_put(const struct map *map, MDB_txn *txn, const struct scope *scope, struct slice key,
-             const struct blob_view *blob);
+[[nodiscard]] int blob_get(const struct map *map, MDB_txn *txn, const struct scope *scope,
+                           struct slice key, struct blob_view *out);
+[[nodiscard]] int blob_put(const struct map *map, MDB_txn *txn, const struct scope *scope,
+                           struct slice key, const struct blob_view *blob);
 
 /* Whether a condition names the blob with this index; 0 stands for a missing blob. Each of the tags
  * has 8 bytes, little-endian: an index, or BLOB_TAG_ANY. */
@@ -50,13 +50,15 @@ bool blob_tags_match(struct slice tags, uint64_t index);
 void blob_content_key(uint8_t out[BLOB_CONTENT_KEY_BYTES], const struct blob_content *content);
 
 /* Finds the bytes from this offset to the end of their piece. E_NOT_FOUND. */
-int blob_piece_get(const struct map *map, MDB_txn *txn, const struct blob_content *content,
-                   uint64_t offset, struct slice *out);
+[[nodiscard]] int blob_piece_get(const struct map *map, MDB_txn *txn,
+                                 const struct blob_content *content, uint64_t offset,
+                                 struct slice *out);
 /* An empty piece is not stored. */
-int blob_piece_put(const struct map *map, MDB_txn *txn, const struct blob_content *content,
-                   uint64_t end, struct slice piece);
+[[nodiscard]] int blob_piece_put(const struct map *map, MDB_txn *txn,
+                                 const struct blob_content *content, uint64_t end,
+                                 struct slice piece);
 /* Removes the first piece, and returns its size. E_NOT_FOUND: none is left. */
-int blob_piece_remove(const struct map *map, MDB_txn *txn, const struct blob_content *content,
-                      size_t *bytes);
+[[nodiscard]] int blob_piece_remove(const struct map *map, MDB_txn *txn,
+                                    const struct blob_content *content, size_t *bytes);
 
 #endif

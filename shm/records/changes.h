@@ -62,14 +62,15 @@ struct change {
 
 /* All changes with from < index <= to are retained, where `to` is the applied index of the state
  * that the transaction sees. E_IO, E_CORRUPT. */
-int changes_retained(const struct map *map, MDB_txn *txn, uint64_t *from, uint64_t *to);
+[[nodiscard]] int changes_retained(const struct map *map, MDB_txn *txn, uint64_t *from,
+                                   uint64_t *to);
 
 /* Visits the changes with an index above `after`, in the order of the log, until visit returns
  * something other than 0. Returns that; for E_CLOSED it returns 0. Also returns E_IO or E_CORRUPT.
  * Changes of one index are adjacent, and a transaction of LMDB shows all of them or none. */
 typedef int change_visit_fn(const struct change *change, void *arg);
-int changes_visit(const struct map *map, MDB_txn *txn, uint64_t after, change_visit_fn *visit,
-                  void *arg);
+[[nodiscard]] int changes_visit(const struct map *map, MDB_txn *txn, uint64_t after,
+                                change_visit_fn *visit, void *arg);
 
 /* ---- for the worker that owns the map ---- */
 
@@ -89,15 +90,15 @@ struct changes { /* embedded, zeroed before changes_load */
 
 /* Call when the map is opened, before anything is applied. If the map lacks the changes up to its
  * applied index (it came from a snapshot, or an older release wrote to it), it retains none. */
-int changes_load(struct changes *changes, const struct map *map, MDB_txn *txn);
+[[nodiscard]] int changes_load(struct changes *changes, const struct map *map, MDB_txn *txn);
 void changes_free(struct changes *changes);
 /* Copies what it is given. Indexes never decrease. A value that is too long to be stored twice
  * makes a CHANGE_SET a CHANGE_VALUE_IN_MAP. If one index changes so much that it would take half of
  * retention_bytes, its changes are not retained, nor are those before it. E_IO, E_CORRUPT. */
-int changes_add(struct changes *changes, MDB_txn *txn, const struct change *change);
+[[nodiscard]] int changes_add(struct changes *changes, MDB_txn *txn, const struct change *change);
 /* Before each commit. Removes old changes when the database takes more than retention_bytes, but at
  * most twice as much as was added, and CHANGES_STEP_BYTES. */
-int changes_store(struct changes *changes, MDB_txn *txn, uint64_t applied_index);
+[[nodiscard]] int changes_store(struct changes *changes, MDB_txn *txn, uint64_t applied_index);
 
 #define CHANGES_STEP_BYTES (64u << 10)
 

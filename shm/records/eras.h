@@ -28,8 +28,9 @@ struct eras {
 };
 
 /* Both return 0, E_IO or E_CORRUPT. */
-int eras_load(struct eras *eras, const struct map *map, MDB_txn *txn);
-int eras_begin(const struct map *map, MDB_txn *txn, uint64_t old_index, uint64_t new_index);
+[[nodiscard]] int eras_load(struct eras *eras, const struct map *map, MDB_txn *txn);
+[[nodiscard]] int eras_begin(const struct map *map, MDB_txn *txn, uint64_t old_index,
+                             uint64_t new_index);
 
 /* The hand of an item that is handed out again, or for the first time if hand is 0. */
 uint32_t eras_next_hand(const struct eras *eras, uint32_t hand);

@@ -45,8 +45,8 @@ size_t key_scoped(uint8_t out[KEY_SCOPED_BYTES], const struct scope *scope, stru
 
 /* Reads the record of a key in a scope; the key may have any length. Returns E_NOT_FOUND, E_IO or
  * E_CORRUPT. */
-int key_find(MDB_txn *txn, MDB_dbi database, const struct scope *scope, struct slice key,
-             MDB_val *stored);
+[[nodiscard]] int key_find(MDB_txn *txn, MDB_dbi database, const struct scope *scope,
+                           struct slice key, MDB_val *stored);
 
 /* Some keys of a scope, and their order. The texts may have any length; an empty one is no bound.
  * So a zeroed range has all keys, in byte order. */
@@ -61,21 +61,23 @@ struct key_range {
  * returns a value other than 0, and returns that value; for E_CLOSED it returns 0. Also returns
  * E_IO or E_CORRUPT. */
 typedef int key_visit_fn(struct slice key, const MDB_val *stored, void *arg);
-int key_scan_range(MDB_txn *txn, MDB_dbi database, const struct scope *scope,
-                   const struct key_range *range, key_visit_fn *visit, void *arg);
+[[nodiscard]] int key_scan_range(MDB_txn *txn, MDB_dbi database, const struct scope *scope,
+                                 const struct key_range *range, key_visit_fn *visit, void *arg);
 
 /* Like key_scan_range, in byte order, for a range that has only these two bounds. */
-int key_scan(MDB_txn *txn, MDB_dbi database, const struct scope *scope, struct slice prefix,
-             struct slice after, key_visit_fn *visit, void *arg);
+[[nodiscard]] int key_scan(MDB_txn *txn, MDB_dbi database, const struct scope *scope,
+                           struct slice prefix, struct slice after, key_visit_fn *visit, void *arg);
 
 /* Reads one record: the first or last of a database, or with MDB_SET_RANGE the first one that is
  * not before key. The record is borrowed until the next write. Returns E_NOT_FOUND if there is
  * none. */
-int key_seek(MDB_txn *txn, MDB_dbi database, MDB_cursor_op where, MDB_val *key, MDB_val *stored);
+[[nodiscard]] int key_seek(MDB_txn *txn, MDB_dbi database, MDB_cursor_op where, MDB_val *key,
+                           MDB_val *stored);
 
 /* Finds the first scope that has keys in the database and follows `after`; NULL: the first of all.
  * Returns E_NOT_FOUND, E_IO or E_CORRUPT. */
-int key_next_scope(MDB_txn *txn, MDB_dbi database, const struct scope *after, struct scope *out);
+[[nodiscard]] int key_next_scope(MDB_txn *txn, MDB_dbi database, const struct scope *after,
+                                 struct scope *out);
 
 /* The size of the record of a value with this many bytes; a counter has 8. */
 size_t value_stored_len(size_t len);
@@ -86,30 +88,32 @@ struct value_view { /* borrowed from the map until the transaction ends */
 };
 
 /* Returns E_NOT_FOUND, E_IO or E_CORRUPT. */
-int value_get(MDB_txn *txn, MDB_dbi values, const struct scope *scope, struct slice key,
-              struct value_view *out);
+[[nodiscard]] int value_get(MDB_txn *txn, MDB_dbi values, const struct scope *scope,
+                            struct slice key, struct value_view *out);
 
 /* For the writer: sets a value. With only_new, an existing value stays as it is (E_EXISTS). The new
  * value's bytes must not be in the map. Returns E_IO or E_CORRUPT, logged. */
-int value_put(MDB_txn *txn, MDB_dbi values, const struct scope *scope, struct slice key,
-              const struct value_view *value, bool only_new);
+[[nodiscard]] int value_put(MDB_txn *txn, MDB_dbi values, const struct scope *scope,
+                            struct slice key, const struct value_view *value, bool only_new);
 
 /* Like key_scan_range, until visit returns false. Returns E_IO or E_CORRUPT. */
 typedef bool value_visit_fn(struct slice key, const struct value_view *value, void *arg);
-int value_scan(MDB_txn *txn, MDB_dbi values, const struct scope *scope,
-               const struct key_range *range, value_visit_fn *visit, void *arg);
+[[nodiscard]] int value_scan(MDB_txn *txn, MDB_dbi values, const struct scope *scope,
+                             const struct key_range *range, value_visit_fn *visit, void *arg);
 
 struct atomic_view {
     int64_t value; /* never below 0 */
     uint64_t index;
 };
-int atomic_get(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope, struct slice key,
-               struct atomic_view *out); /* E_NOT_FOUND (the value is 0), E_IO, E_CORRUPT */
+[[nodiscard]] int
+atomic_get(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope, struct slice key,
+           struct atomic_view *out); /* E_NOT_FOUND (the value is 0), E_IO, E_CORRUPT */
 /* Like value_scan. */
 typedef bool atomic_visit_fn(struct slice key, const struct atomic_view *atomic, void *arg);
-int atomic_scan(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope,
-                const struct key_range *range, atomic_visit_fn *visit, void *arg);
-int atomic_put(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope, struct slice key,
-               const struct atomic_view *atomic); /* for the writer; E_IO, E_CORRUPT, logged */
+[[nodiscard]] int atomic_scan(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope,
+                              const struct key_range *range, atomic_visit_fn *visit, void *arg);
+[[nodiscard]] int
+atomic_put(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope, struct slice key,
+           const struct atomic_view *atomic); /* for the writer; E_IO, E_CORRUPT, logged */
 
 #endif

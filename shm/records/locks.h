@@ -50,13 +50,13 @@ struct lock_holder {
 };
 
 /* Returns E_NOT_FOUND (nobody holds the lock), E_IO or E_CORRUPT. */
-int lock_get(MDB_txn *txn, MDB_dbi locks, const struct scope *scope, struct slice key,
-             struct lock_view *out);
+[[nodiscard]] int lock_get(MDB_txn *txn, MDB_dbi locks, const struct scope *scope, struct slice key,
+                           struct lock_view *out);
 
 /* Like value_scan. It also visits locks whose holders have all expired. */
 typedef bool lock_visit_fn(struct slice key, const struct lock_view *lock, void *arg);
-int lock_scan(MDB_txn *txn, MDB_dbi locks, const struct scope *scope, const struct key_range *range,
-              lock_visit_fn *visit, void *arg);
+[[nodiscard]] int lock_scan(MDB_txn *txn, MDB_dbi locks, const struct scope *scope,
+                            const struct key_range *range, lock_visit_fn *visit, void *arg);
 
 /* The owner in the parameters of a waiter. */
 struct slice lock_waiter_owner(struct slice params);

@@ -20,7 +20,8 @@ struct queue_keyed {
 
 /* Like queue_scan_items. Visits the holder, the blocked items in their order, and then the dead
  * letters. After QUEUE_KEYED_SKIPS it ends with *has_more, even if it has visited nothing. */
-int queue_keyed_scan(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
-                     struct queue_keyed *keyed, queue_job_fn *visit, void *arg, bool *has_more);
+[[nodiscard]] int queue_keyed_scan(const struct map *map, MDB_txn *txn,
+                                   const struct queue_view *queue, struct queue_keyed *keyed,
+                                   queue_job_fn *visit, void *arg, bool *has_more);
 
 #endif

@@ -33,6 +33,7 @@ uint64_t queue_rate_next_ms(const struct queue_rate *rate); /* from when it allo
 void queue_rate_count(struct queue_rate *rate, uint64_t now_ms); /* a delivery that it allows */
 void queue_rate_write(uint8_t out[QUEUE_RATE_BYTES], const struct queue_rate *rate);
 
-int queue_rate_read(const uint8_t bytes[QUEUE_RATE_BYTES], struct queue_rate *out); /* E_CORRUPT */
+[[nodiscard]] int queue_rate_read(const uint8_t bytes[QUEUE_RATE_BYTES],
+                                  struct queue_rate *out); /* E_CORRUPT */
 
 #endif

@@ -35,13 +35,14 @@ struct quota {
 const char *quota_name(enum quota_kind kind); /* as in the API: "value_bytes" */
 
 struct quota quota_blank(void); /* no limits, no use */
-int quota_get(const struct map *map, MDB_txn *txn, const struct scope *scope, struct quota *out);
-int quota_put(const struct map *map, MDB_txn *txn, const struct scope *scope,
-              const struct quota *quota); /* for the writer */
+[[nodiscard]] int quota_get(const struct map *map, MDB_txn *txn, const struct scope *scope,
+                            struct quota *out);
+[[nodiscard]] int quota_put(const struct map *map, MDB_txn *txn, const struct scope *scope,
+                            const struct quota *quota); /* for the writer */
 
 /* Visits the records in the order of their scopes, until visit returns false. */
 typedef bool quota_visit_fn(const struct scope *scope, const struct quota *quota, void *arg);
-int quota_scan(const struct map *map, MDB_txn *txn, quota_visit_fn *visit, void *arg);
+[[nodiscard]] int quota_scan(const struct map *map, MDB_txn *txn, quota_visit_fn *visit, void *arg);
 
 #define QUOTA_BACKFILL_DONE UINT8_MAX
 
@@ -50,7 +51,9 @@ struct quota_backfill { /* stored as it is; all zeros: nothing is counted */
     uint8_t key_len[4];
     uint8_t key[KEY_SCOPED_BYTES]; /* the next database is counted up to, but without, this key */
 };
-int quota_backfill_get(const struct map *map, MDB_txn *txn, struct quota_backfill *out);
-int quota_backfill_put(const struct map *map, MDB_txn *txn, const struct quota_backfill *backfill);
+[[nodiscard]] int quota_backfill_get(const struct map *map, MDB_txn *txn,
+                                     struct quota_backfill *out);
+[[nodiscard]] int quota_backfill_put(const struct map *map, MDB_txn *txn,
+                                     const struct quota_backfill *backfill);
 
 #endif

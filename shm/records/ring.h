@@ -64,27 +64,28 @@ static inline bool ring_is_ahead(const struct ring_event *event, struct position
 
 uint64_t ring_event_bytes(size_t topic_len, size_t data_len);
 
-int ring_load(struct ring *ring, const struct map *map, MDB_txn *txn);
-int ring_store(const struct ring *ring, const struct map *map, MDB_txn *txn);
+[[nodiscard]] int ring_load(struct ring *ring, const struct map *map, MDB_txn *txn);
+[[nodiscard]] int ring_store(const struct ring *ring, const struct map *map, MDB_txn *txn);
 
 /* Returns the size of the events in the map, in whole pages. */
-int ring_map_bytes(const struct ring *ring, MDB_txn *txn, uint64_t *out);
+[[nodiscard]] int ring_map_bytes(const struct ring *ring, MDB_txn *txn, uint64_t *out);
 
 /* Appends an event. Its index must be above all others, or that of the event before it in the same
  * transaction. Its bytes must not be in the map. */
-int ring_append(struct ring *ring, MDB_txn *txn, const struct ring_event *event);
+[[nodiscard]] int ring_append(struct ring *ring, MDB_txn *txn, const struct ring_event *event);
 
 /* Visits the events after a position, oldest first. The scan ends when visit returns a value
  * other than 0, and returns that value; for E_CLOSED it returns 0. visit must not write. */
 typedef int ring_visit_fn(const struct ring_event *event, void *arg);
-int ring_scan(const struct ring *ring, MDB_txn *txn, struct position after, ring_visit_fn *visit,
-              void *arg);
+[[nodiscard]] int ring_scan(const struct ring *ring, MDB_txn *txn, struct position after,
+                            ring_visit_fn *visit, void *arg);
 
 /* Drops the oldest events, up to last_index, until the size of the rest is at most limit_bytes. It
  * drops all events of an index or none. It begins no further index when it has dropped limit_events
  * more than were appended since the last call. Calls visit for each event before it drops it. */
-int ring_drop(struct ring *ring, MDB_txn *txn, uint64_t limit_bytes, uint64_t last_index,
-              unsigned limit_events, ring_visit_fn *visit, void *arg);
+[[nodiscard]] int ring_drop(struct ring *ring, MDB_txn *txn, uint64_t limit_bytes,
+                            uint64_t last_index, unsigned limit_events, ring_visit_fn *visit,
+                            void *arg);
 
 /* Gives the events higher indexes, so that they continue another log (procs/raft/recovery/). A
  * subscriber with an earlier position then gets a gap. Events of the last RING_SHIFT_SPAN entries
@@ -99,9 +100,10 @@ struct ring_shift {
     bool is_done;
 };
 /* Moves at most limit_events; call it again, in any transaction, until shift->is_done. */
-int ring_shift(struct ring *ring, MDB_txn *txn, struct ring_shift *shift, unsigned limit_events);
+[[nodiscard]] int ring_shift(struct ring *ring, MDB_txn *txn, struct ring_shift *shift,
+                             unsigned limit_events);
 
 /* Removes an event as if it had never existed, unless it is missing. before: its ring_before. */
-int ring_remove(struct ring *ring, MDB_txn *txn, struct position before);
+[[nodiscard]] int ring_remove(struct ring *ring, MDB_txn *txn, struct position before);
 
 #endif

@@ -20,8 +20,8 @@ struct waiter_view {
     struct slice params; /* borrowed until the transaction ends */
 };
 
-int waiter_view_of(const MDB_val *key, const MDB_val *stored,
-                   struct waiter_view *out); /* E_CORRUPT */
+[[nodiscard]] int waiter_view_of(const MDB_val *key, const MDB_val *stored,
+                                 struct waiter_view *out); /* E_CORRUPT */
 
 struct waiters_reader {
     MDB_txn *txn;
@@ -33,7 +33,7 @@ struct waiters_reader {
 /* Visits the waiters of a line in their order, except those whose deadline or whose session's lease
  * has ended. Returns E_IO or E_CORRUPT. */
 typedef void waiter_visit_fn(const struct waiter_view *waiter, void *arg);
-int waiters_scan(const struct waiters_reader *reader, uint64_t line, waiter_visit_fn *visit,
-                 void *arg);
+[[nodiscard]] int waiters_scan(const struct waiters_reader *reader, uint64_t line,
+                               waiter_visit_fn *visit, void *arg);
 
 #endif

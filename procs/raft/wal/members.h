@@ -41,13 +41,17 @@ struct members {
 };
 
 /* As "host:port". E_TOO_LARGE. */
-int member_print_address(char out[MEMBER_ADDRESS_BYTES], const struct config_address *address);
+[[nodiscard]] int member_print_address(char out[MEMBER_ADDRESS_BYTES],
+                                       const struct config_address *address);
 
 /* A group of this node alone. E_TOO_LARGE: an address is too long. */
-int members_of_self(struct members *members, uint64_t id, const struct config_node *self);
+[[nodiscard]] int members_of_self(struct members *members, uint64_t id,
+                                  const struct config_node *self);
 
-int members_encode(struct buf *out, const struct members *members); /* appends; E_TOO_LARGE */
-int members_decode(struct members *members, struct slice bytes);    /* E_INVALID, E_VERSION */
+[[nodiscard]] int members_encode(struct buf *out,
+                                 const struct members *members); /* appends; E_TOO_LARGE */
+[[nodiscard]] int members_decode(struct members *members,
+                                 struct slice bytes); /* E_INVALID, E_VERSION */
 void members_to_config(const struct members *members, struct raft_config *config);
 bool members_have_records(const struct members *members);
 

@@ -15,10 +15,10 @@ struct wal_cursor {
 };
 
 /* E_IO with errno, E_CORRUPT, E_VERSION. wal_cursor_close has to follow in any case. */
-int wal_cursor_open(struct wal_cursor *cursor, const char *folder, uint64_t sequence);
+[[nodiscard]] int wal_cursor_open(struct wal_cursor *cursor, const char *folder, uint64_t sequence);
 /* Reads a batch. E_NOT_FOUND: the segment is sealed, or zeros follow. E_CORRUPT: the batch is
  * damaged, or is being written. E_IO with errno. */
-int wal_cursor_next(struct wal_cursor *cursor);
+[[nodiscard]] int wal_cursor_next(struct wal_cursor *cursor);
 void wal_cursor_close(struct wal_cursor *cursor);
 
 #endif

@@ -34,7 +34,7 @@ bool wal_end_record_load(const char *path, uint64_t raft_id, struct wal_end_reco
 bool wal_end_record_is_deleted(const char *path, uint64_t raft_id);
 /* After the record was removed: makes sure that wal_end_record_is_deleted holds, although an older
  * release or a copy may have left no twin. E_IO with errno. */
-int wal_end_record_leave_twin(const char *path, uint64_t raft_id);
+[[nodiscard]] int wal_end_record_leave_twin(const char *path, uint64_t raft_id);
 
 enum wal_end_record_write {
     WAL_END_RECORD_REPLACE, /* a new file, durably */
@@ -43,7 +43,7 @@ enum wal_end_record_write {
 };
 
 /* E_IO with errno, also if only the twin has failed. */
-int wal_end_record_store(const char *path, const struct wal_end_record *record,
-                         enum wal_end_record_write how);
+[[nodiscard]] int wal_end_record_store(const char *path, const struct wal_end_record *record,
+                                       enum wal_end_record_write how);
 
 #endif

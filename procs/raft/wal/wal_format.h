@@ -76,8 +76,8 @@ struct wal_span {
 void wal_encode_segment_header(uint8_t out[WAL_HEADER_BYTES],
                                const struct wal_segment_header *header);
 /* E_CORRUPT, E_VERSION */
-int wal_decode_segment_header(struct wal_segment_header *header,
-                              const uint8_t bytes[WAL_HEADER_BYTES]);
+[[nodiscard]] int wal_decode_segment_header(struct wal_segment_header *header,
+                                            const uint8_t bytes[WAL_HEADER_BYTES]);
 
 void wal_encode_batch_header(uint8_t out[WAL_BATCH_HEADER_BYTES], uint64_t salt,
                              const struct wal_batch_header *header);
@@ -92,21 +92,21 @@ size_t wal_find_batch_header(struct wal_batch_header *header, uint64_t salt, con
                              size_t len, size_t offset);
 
 /* These append one record. E_TOO_LARGE. */
-int wal_encode_entry(struct buf *out, const struct wal_entry *entry);
-int wal_encode_hard_state(struct buf *out, uint64_t term, uint64_t vote);
+[[nodiscard]] int wal_encode_entry(struct buf *out, const struct wal_entry *entry);
+[[nodiscard]] int wal_encode_hard_state(struct buf *out, uint64_t term, uint64_t vote);
 
 /* Replaces the content of span. E_CORRUPT: the payload is not a sequence of records. */
-int wal_span_decode(struct wal_span *span, struct slice payload);
+[[nodiscard]] int wal_span_decode(struct wal_span *span, struct slice payload);
 void wal_span_fini(struct wal_span *span);
 
 void wal_encode_identity(uint8_t out[WAL_IDENTITY_BYTES], const struct wal_identity *identity);
-int wal_decode_identity(struct wal_identity *identity,
-                        struct slice bytes); /* E_CORRUPT, E_VERSION */
+[[nodiscard]] int wal_decode_identity(struct wal_identity *identity,
+                                      struct slice bytes); /* E_CORRUPT, E_VERSION */
 
 /* The floor contains the node's id, so that another node's floor is not accepted. */
 void wal_encode_floor(uint8_t out[WAL_FLOOR_BYTES], const struct wal_floor *floor,
                       uint64_t raft_id);
-int wal_decode_floor(struct wal_floor *floor, uint64_t raft_id,
-                     struct slice bytes); /* E_CORRUPT, E_VERSION, E_FOREIGN */
+[[nodiscard]] int wal_decode_floor(struct wal_floor *floor, uint64_t raft_id,
+                                   struct slice bytes); /* E_CORRUPT, E_VERSION, E_FOREIGN */
 
 #endif

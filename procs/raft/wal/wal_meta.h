@@ -15,14 +15,16 @@
 /* Loads the identity. If the folder has no log, makes one with a new raft id and no cluster.
  * E_FOREIGN: the folder belongs to another node. E_CORRUPT (also if a log has no identity),
  * E_VERSION, E_IO. */
-int wal_load_identity(const char *folder, const char *node, struct wal_identity *out);
+[[nodiscard]] int wal_load_identity(const char *folder, const char *node, struct wal_identity *out);
 /* Like wal_load_identity, but E_NOT_FOUND if the folder has no log. */
-int wal_read_identity(const char *folder, const char *node, struct wal_identity *out);
-int wal_store_identity(const char *folder, const struct wal_identity *identity); /* E_IO */
+[[nodiscard]] int wal_read_identity(const char *folder, const char *node, struct wal_identity *out);
+[[nodiscard]] int wal_store_identity(const char *folder,
+                                     const struct wal_identity *identity); /* E_IO */
 
 /* E_NOT_FOUND, E_CORRUPT, E_FOREIGN, E_VERSION, E_IO */
-int wal_load_floor(const char *folder, uint64_t raft_id, struct wal_floor *out);
-int wal_store_floor(const char *folder, uint64_t raft_id, const struct wal_floor *floor); /* E_IO */
+[[nodiscard]] int wal_load_floor(const char *folder, uint64_t raft_id, struct wal_floor *out);
+[[nodiscard]] int wal_store_floor(const char *folder, uint64_t raft_id,
+                                  const struct wal_floor *floor); /* E_IO */
 
 /* Ignores errors, because the disk has just failed. */
 void wal_mark_suspect(const char *folder);
@@ -31,7 +33,8 @@ void wal_clear_suspect(const char *folder);
 
 /* For a log that wal_open refuses: the identity from its file, or else from the newest intact
  * segment header, which may name no cluster. Errors as for wal_load_identity. */
-int wal_salvage_identity(const char *folder, const char *node, struct wal_identity *out);
+[[nodiscard]] int wal_salvage_identity(const char *folder, const char *node,
+                                       struct wal_identity *out);
 /* Whether the device reads the small files. If not, the whole volume is down, and its errors prove
  * nothing about any file. */
 bool wal_device_answers(const char *folder);

@@ -41,7 +41,7 @@ void wal_reader_fini(struct wal_reader *reader);
 void wal_reader_forget(struct wal_reader *reader); /* segments were removed or replaced */
 
 /* E_CORRUPT, E_IO: logged with file and offset. */
-int wal_reader_read(struct wal_reader *reader, struct wal_read_range *range, wal_visit_fn *visit,
-                    void *arg);
+[[nodiscard]] int wal_reader_read(struct wal_reader *reader, struct wal_read_range *range,
+                                  wal_visit_fn *visit, void *arg);
 
 #endif

@@ -45,7 +45,7 @@ struct wal_recovered {
 };
 
 /* Fills recovered and index. E_CORRUPT, E_FOREIGN, E_VERSION, E_IO: logged with file and offset. */
-int wal_recover(const struct wal_recovery *recovery, struct wal_recovered *recovered,
-                struct wal_index *index);
+[[nodiscard]] int wal_recover(const struct wal_recovery *recovery, struct wal_recovered *recovered,
+                              struct wal_index *index);
 
 #endif

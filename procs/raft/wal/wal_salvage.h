@@ -20,10 +20,11 @@
  * leaves the rest to wal_open. After a crash, it can be called again. A sector that the device does
  * not read counts as damage. E_CORRUPT: the snapshot does not cover the damage, and nothing was
  * changed. E_IO, logged. */
-int wal_salvage(const struct wal_options *options, const struct wal_identity *identity,
-                uint64_t index, uint64_t term);
+[[nodiscard]] int wal_salvage(const struct wal_options *options,
+                              const struct wal_identity *identity, uint64_t index, uint64_t term);
 /* Returns what wal_salvage would, but changes nothing. */
-int wal_salvage_check(const struct wal_options *options, const struct wal_identity *identity,
-                      uint64_t index, uint64_t term);
+[[nodiscard]] int wal_salvage_check(const struct wal_options *options,
+                                    const struct wal_identity *identity, uint64_t index,
+                                    uint64_t term);
 
 #endif

@@ -26,7 +26,7 @@ void wal_scrub_begin(struct wal_scrub *scrub, struct wal *wal);
 void wal_scrub_run(struct wal_scrub *scrub);
 /* Notes a damaged segment, and rewrites identity and floor if they are damaged. E_IO, logged: the
  * scrub is incomplete. */
-int wal_scrub_end(struct wal_scrub *scrub, struct wal *wal);
+[[nodiscard]] int wal_scrub_end(struct wal_scrub *scrub, struct wal *wal);
 
 /* Whether the log has a damaged segment. A wal_cut at *index or later removes it. That index is
  * UINT64_MAX until the writer has left the segment. */

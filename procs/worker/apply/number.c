@@ -1,6 +1,8 @@
 /* number.c - parses, formats and adds integers that are stored as text. */
 #include "procs/worker/apply/number.h"
 
+#include <stdckdint.h>
+
 #include "base/error.h"
 
 static bool number_is_digit(char byte)

@@ -224,7 +224,7 @@ Test(map, an_applied_index_that_goes_back_is_a_bug, .signal = SIGABRT)
     commit_one(map, "key", 1, 10);
     cr_assert_eq(map_write_begin(map, &txn), 0);
     remove_folder(); /* the abort below skips the cleanup */
-    map_write_commit(map, 9);
+    (void)map_write_commit(map, 9);
 }
 
 static void rename_map(const char *from, const char *to)
