@@ -57,7 +57,7 @@ def git(*arguments: str) -> str:
     """The output, which is empty outside of a git checkout."""
     try:
         return os.fsdecode(subprocess.check_output(["git", *arguments], stderr=subprocess.DEVNULL))
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return ""
 
 

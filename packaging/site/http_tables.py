@@ -14,7 +14,7 @@ import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 
-import yaml  # type: ignore[import-untyped]
+import yaml
 from http_pages import Document, Node, type_of
 
 ROOT = Path(__file__).resolve().parents[2]

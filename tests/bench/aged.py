@@ -79,7 +79,7 @@ class Spent:
     written_bytes: float  # by the worker; the log is the same on both nodes
     compactions: float
 
-    def since(self, earlier: "Spent") -> "Spent":
+    def since(self, earlier: Spent) -> Spent:
         return Spent(*(a - b for a, b in zip(astuple(self), astuple(earlier), strict=True)))
 
 

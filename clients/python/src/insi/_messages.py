@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from ._net.request import dumps, write_request
 from ._net.runtime import Coro
@@ -10,7 +10,7 @@ from ._net.session import Reply, Session
 from ._net.tracer import Span
 from ._values import Json
 
-Write: TypeAlias = Callable[[Session, str, Json], Coro[Json]]
+type Write = Callable[[Session, str, Json], Coro[Json]]
 """Posts the other fields of a message to a path."""
 
 _LEVEL = 8

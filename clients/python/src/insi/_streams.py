@@ -6,13 +6,13 @@ from collections import deque
 from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, Self, TypeAlias
+from typing import Any, Self
 
 from . import errors
 from ._background import Closing, is_fatal
 from ._callbacks import run_callback
 from ._net.request import Repeated, read_request
-from ._net.runtime import Coro, NetworkError, Runtime, T, log, now
+from ._net.runtime import Coro, NetworkError, Runtime, log, now
 from ._net.session import Reply, Session, backoff
 from ._values import Duration, Entry, Json, Kind, Value, decode, kind_name, read_entry, seconds
 
@@ -46,7 +46,7 @@ class Deleted:
     """The entry had the mark `evict`, and the cache was full."""
 
 
-OnChange: TypeAlias = Callable[[list[Entry | Deleted]], object]
+type OnChange = Callable[[list[Entry | Deleted]], object]
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +99,7 @@ class _Reader:
             self.ended.set()
 
 
-class Stream(Closing, Generic[T]):
+class Stream[T](Closing):
     """Yields items through any failover or outage, until it or its client is closed."""
 
     def __init__(

@@ -5,7 +5,7 @@ import math
 import os
 import threading
 from collections.abc import Collection, Iterator, Reversible
-from typing import Any, TypeVar
+from typing import Any
 
 from . import errors
 from ._net.runtime import log, now
@@ -22,10 +22,7 @@ class Pending:
         self.pid, self.thread = os.getpid(), threading.get_ident()
 
 
-PendingT = TypeVar("PendingT", bound=Pending)
-
-
-def interrupts_any(session: Session, calls: dict[PendingT, Any]) -> bool:
+def interrupts_any[PendingT: Pending](session: Session, calls: dict[PendingT, Any]) -> bool:
     """Whether the caller is a signal handler that runs within one of the calls."""
     if session.runtime.can_cancel:  # tasks share their thread
         return False
@@ -33,7 +30,9 @@ def interrupts_any(session: Session, calls: dict[PendingT, Any]) -> bool:
     return any(call.thread == thread and call.pid == pid for call in calls.copy())
 
 
-def able_to_end(session: Session, calls: dict[PendingT, Any]) -> Reversible[PendingT]:
+def able_to_end[PendingT: Pending](
+    session: Session, calls: dict[PendingT, Any]
+) -> Reversible[PendingT]:
     """The calls that can end while the caller waits.
 
     Those of a fork's parent cannot. Nor can one that a signal handler has interrupted in this

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from . import errors
 from ._background import OUTAGE
 from ._net.request import Request, write_request
-from ._net.runtime import Coro, Flag, Mailbox, T, log, now
+from ._net.runtime import Coro, Flag, Mailbox, log, now
 from ._net.session import Reply, Session, backoff
 from ._values import Json
 
@@ -32,7 +32,7 @@ def aligned_wait(longest: int) -> float:
     return round(longest - time.time() % 1, 3)
 
 
-async def wait_in_line(
+async def wait_in_line[T](
     session: Session,
     path: str,
     body: Json,

@@ -41,7 +41,7 @@ from ._background import is_fatal
 from ._jobs.queue import DEFAULT_LEASE
 from ._net.fork import may_start_threads
 from ._net.outages import wait_out
-from ._net.runtime import T, log, now
+from ._net.runtime import log, now
 from ._net.session import backoff
 from ._net.url import hide, parse
 from ._values import Duration
@@ -224,7 +224,7 @@ class _Sweeper:
                     self._is_running = False
                     return
 
-    def with_space(self, db: Client, write: Callable[[], T]) -> T:
+    def with_space[T](self, db: Client, write: Callable[[], T]) -> T:
         """Expired messages may fill the cache if their senders have ended."""
         try:
             return write()
@@ -460,7 +460,7 @@ class ChannelLayer(BaseChannelLayer):
             self._processes.setdefault(pid, _Process(self.expiry, self._topics, sweeper))
         return self._processes[pid]
 
-    async def _run(self, function: Callable[..., T], *args: Any) -> T:
+    async def _run[T](self, function: Callable[..., T], *args: Any) -> T:
         """Calls `function(db, *args)` in a thread.
 
         The wait for one counts toward the timeout, unless others succeed, as in a large burst.

@@ -15,13 +15,13 @@ import threading
 import weakref
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 from urllib.parse import quote, urlsplit
 
 import httptools
 
 from .fork import park_inherited_task, private_sockets
-from .runtime import CHUNK_BYTES, CONNECT_TIMEOUT, Exchange, Headers, NetworkError, T, now
+from .runtime import CHUNK_BYTES, CONNECT_TIMEOUT, Exchange, Headers, NetworkError, now
 from .url import Secret
 
 _IDLE_CONNECTIONS = 100
@@ -29,7 +29,7 @@ _MAX_HEAD_BYTES = 64 * 1024
 _SEND_BUFFER_BYTES = 8 * 1024  # any socket takes this much without a wait
 _HEAD = re.compile(rb"(.*?)\r?\n\r?\n(.*)", re.DOTALL)
 _FIELD_NAME = re.compile(rb"[\w-]+:")
-_Body: TypeAlias = bytes | Iterator[bytes] | None
+type _Body = bytes | Iterator[bytes] | None
 
 
 class _SecretBytes(bytes):
@@ -165,7 +165,7 @@ class _Connection:
         if self.socket.gettimeout() != timeout:  # setting it is a system call
             self.socket.settimeout(timeout)
 
-    def wait(self, timeout: float, exchange: Exchange, call: Callable[..., T], *args: Any) -> T:
+    def wait[T](self, timeout: float, exchange: Exchange, call: Callable[..., T], *args: Any) -> T:
         """Makes a blocking call of the socket, which must be safe to repeat after a timeout."""
         try:
             if exchange.patience < timeout:

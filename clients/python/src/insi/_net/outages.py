@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 
 from .. import errors
-from .runtime import Coro, T, log, now
+from .runtime import Coro, log, now
 from .session import Session, backoff
 from .threads import run
 
@@ -86,7 +86,7 @@ class Refusals:
             await self._session.closed.wait(refusal_pause(self.count))
         return may_retry
 
-    async def retry(self, call: Callable[[], Coro[T]]) -> T:
+    async def retry[T](self, call: Callable[[], Coro[T]]) -> T:
         self.reset()
         while True:
             try:
@@ -95,7 +95,7 @@ class Refusals:
                 if not await self.wait(error):
                     raise
 
-    def retry_blocking(self, call: Callable[[], T]) -> T:
+    def retry_blocking[T](self, call: Callable[[], T]) -> T:
         """`retry` for a session with threads."""
 
         async def attempt() -> T:
@@ -112,7 +112,7 @@ class Refusals:
         return True
 
 
-def wait_out(
+def wait_out[T](
     call: Callable[[], T],
     what: str | None = None,
     pause: Callable[[float], object] = time.sleep,

@@ -4,7 +4,7 @@ import json
 import os
 from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 from urllib.parse import quote
 
 from .. import errors
@@ -12,7 +12,7 @@ from .._values import Base64, Json, Value
 from .runtime import Coro, NetworkError, Response
 from .url import BASE_PATH
 
-OnMove: TypeAlias = Callable[[str], None] | None
+type OnMove = Callable[[str], None] | None
 
 MAX_ITEM_BYTES = 8 * 1024  # in a pipeline; a larger call would delay its neighbours
 UNAVAILABLE = (502, 503, 504)

@@ -1,11 +1,10 @@
 """Chooses the endpoint for calls: the leader's if possible, and the next one after a failure."""
 
 from collections.abc import Callable
-from typing import TypeAlias
 
 from .runtime import Coro, now
 
-Ping: TypeAlias = Callable[[str], Coro[tuple[str, str] | None]]
+type Ping = Callable[[str], Coro[tuple[str, str] | None]]
 """Asks an endpoint for the names of its node and of the leader."""
 
 PING_TIMEOUT = 2.0

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from .. import errors
 from .request import Request, unknown_outcome
-from .runtime import Coro, T
+from .runtime import Coro
 
 
 class Ticket:
@@ -24,7 +24,7 @@ class Ticket:
         self._first: Request | None = None  # unless the cluster has decided the last request
         self.free_slot: Callable[[], None] | None = None
 
-    async def send(self, request: Request, send: Callable[[bool], Coro[T]]) -> T:
+    async def send[T](self, request: Request, send: Callable[[bool], Coro[T]]) -> T:
         """`send` gets whether the request is new, and so has yet to take a slot."""
         first = self._first = self._first or copy.copy(request)  # it shares the headers
         is_new = first.headers is request.headers

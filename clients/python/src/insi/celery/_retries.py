@@ -16,7 +16,7 @@ from .. import errors
 from .._adapters.common import FULL
 from .._jobs.worker import SPACE_WAIT
 from .._net.outages import Refusals, is_blocked, is_outage, is_refusal, wait_out
-from .._net.runtime import T, log, now
+from .._net.runtime import log, now
 from .._net.session import backoff
 from .._sync import Client
 
@@ -55,7 +55,7 @@ def refusals_as_outages() -> Iterator[None]:
         raise
 
 
-def retry_while_refused(db: Client, what: str, write: Callable[[], T]) -> T:
+def retry_while_refused[T](db: Client, what: str, write: Callable[[], T]) -> T:
     if not in_worker():
         return write()
     return Refusals(db._inner._session, what).retry_blocking(write)
@@ -72,14 +72,14 @@ def send_reply(publish: Callable[[], object]) -> None:
         log.warning("cannot reply to a control command: %r", error)
 
 
-def retry_during_outage(db: Client, write: Callable[[], T]) -> T:
+def retry_during_outage[T](db: Client, write: Callable[[], T]) -> T:
     if not in_worker():
         return write()
     what = "store a result"
     return wait_out(lambda: retry_while_refused(db, what, write), what, counts=is_any_outage)
 
 
-def retry_while_full(write: Callable[[], T]) -> T:
+def retry_while_full[T](write: Callable[[], T]) -> T:
     deadline, refusals = math.inf, itertools.count(1)
     while in_worker():
         try:
