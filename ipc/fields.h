@@ -32,6 +32,7 @@ struct fields {
  * separate code for each direction. */
 #define FIELDS_HOT static inline __attribute__((always_inline)) void
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are types and names */
 #define FIELDS_BOTH_WAYS(name, type, what)                                                         \
     void name##_pack(struct pack *pack, const type *what)                                          \
     {                                                                                              \
@@ -56,6 +57,7 @@ struct fields {
         name##_fields(&fields, what);                                                              \
         return unpack_end(body);                                                                   \
     }
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 static inline void fields_refuse_unless(const struct fields *fields, bool is_right)
 {

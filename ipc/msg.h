@@ -61,7 +61,7 @@
     X(EVENT_DISMISSED, 82, 2, EVENTS, GATEWAY)
 
 enum msg {
-#define X(name, number, elements, from, to) MSG_##name = number,
+#define X(name, number, elements, from, to) MSG_##name = (number),
     MSG_LIST(X)
 #undef X
 };

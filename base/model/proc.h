@@ -19,7 +19,7 @@
     X(GATEWAY, 5, "gateway", "insi-gateway")
 
 enum proc {
-#define X(name, number, text, program) PROC_##name = number,
+#define X(name, number, text, program) PROC_##name = (number),
     PROC_LIST(X)
 #undef X
         PROC_COUNT

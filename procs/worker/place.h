@@ -83,6 +83,6 @@ void place_start(struct worker *worker);
 void place_on_failed(struct worker *worker);
 
 /* For store_options.faulted. */
-bool place_on_fault(void *worker, int signal_number);
+bool place_on_fault(void *arg, int signal_number);
 
 #endif

@@ -226,6 +226,7 @@ static bool websocket_in_take_some(struct websocket_in *in, struct slice bytes,
         is_right = wslay_event_recv(in->context) == 0;
     while (is_right && in->left.len > 0 && wslay_event_want_read(in->context));
     is_right = wslay_event_send(in->context) == 0 && is_right;
+    in->news = nullptr;
     if (is_right && wslay_event_want_read(in->context))
         return true;
     websocket_in_end(in, news);

@@ -60,7 +60,7 @@
     X(STATE_DIFFERS, 66, 3, MEMBER)
 
 enum peer_message {
-#define X(name, number, elements, who) PEER_##name = number,
+#define X(name, number, elements, who) PEER_##name = (number),
     PEER_MESSAGE_LIST(X)
 #undef X
 };

@@ -800,7 +800,7 @@ void snapshots_close(struct snapshots *snapshots)
 {
     loop_timer_clear(snapshots->loop, &snapshots->retry);
     helper_free(&snapshots->helper);
-    while (!LIST_EMPTY(&snapshots->removals))
+    while (!LIST_EMPTY(&snapshots->removals)) // NOLINTNEXTLINE(clang-analyzer-unix.Malloc): unlinks
         snapshots_free_job(&LIST_FIRST(&snapshots->removals)->job);
     (void)snapshot_store_delete(snapshots->options.folder, SNAPSHOT_REMOVED);
     free(snapshots->making);

@@ -73,7 +73,7 @@ static int store_read_mark(const char *folder, struct store_mark *mark)
         error = errno == ENOENT ? E_NOT_FOUND : store_failed("map_mark_unreadable", path);
     else if (error != 0 || buf_append_byte(&text, '\0') != 0)
         error = E_CORRUPT;
-    else /* NOLINTNEXTLINE(cert-err34-c): the text must come out as it was written */
+    else /* NOLINTNEXTLINE(cert-err34-c,bugprone-unchecked-*): the text is checked below */
         fields = sscanf((char *)text.data, "insi-map %d boot %36s clean %d %n", &format, mark->run,
                         &is_clean, &end);
     if (error == 0 && (fields != 3 || format != STORE_MARK_FORMAT || text.data[end] != '\0' ||

@@ -249,7 +249,9 @@ void commit(void)
 static void note(struct client *client, const char *what)
 {
     size_t len = client->text != NULL ? strlen(client->text) : 0;
-    client->text = realloc(client->text, len + strlen(what) + 2);
+    char *longer = realloc(client->text, len + strlen(what) + 2);
+    cr_assert_not_null(longer);
+    client->text = longer;
     sprintf(client->text + len, "%s%s", len > 0 ? " " : "", what);
 }
 

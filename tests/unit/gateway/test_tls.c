@@ -187,7 +187,7 @@ static void curl(const char *arguments, const char *target, const char *expected
                        "-H 'Authorization: %s' %s 'https://127.0.0.1:%u" BASE "%s'",
                        fake_root(), arguments, fake.port, target);
     cr_assert(len > 0 && (size_t)len < sizeof(command));
-    FILE *pipe = popen(command, "r");
+    FILE *pipe = popen(command, "r"); // NOLINT(bugprone-command-processor): our own command
     cr_assert_not_null(pipe);
     output[fread(output, 1, sizeof(output) - 1, pipe)] = '\0';
     pclose(pipe);

@@ -171,6 +171,7 @@ Test(link_peers, dialers_that_hang_up_at_once_do_not_end_the_listening, TIMING)
     for (unsigned i = 0; i < 200; i++) {
         int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
         cr_assert_geq(fd, 0);
+        // NOLINTNEXTLINE(bugprone-unused-return-value): a full backlog may refuse it
         (void)connect(fd, (const struct sockaddr *)&address, sizeof(address));
         close(fd);
         if (i % 8 == 0)

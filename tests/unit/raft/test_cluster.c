@@ -27,7 +27,7 @@ Test(joining, a_new_node_asks_until_it_is_let_in_and_follows)
     FRIEND_WAIT(rig_has(PROC_STORAGE, 1));
     cr_assert_eq(rig_find(PROC_STORAGE, 1)->index, 2);
     cr_assert_eq(rig_find(PROC_STORAGE, 1)->stamp_ms, 1000);
-    cr_assert_str_eq(rig_lease().leader, "node1");
+    cr_assert_eq(strcmp(rig_lease().leader, "node1"), 0);
     cr_assert_eq(rig_lease().standing, BOARD_STANDING_MEMBER);
     cr_assert_eq(rig_lease().commit_index, 2);
     FRIEND_WAIT(rig.gateway.term == 3);

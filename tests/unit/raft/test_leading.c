@@ -402,7 +402,7 @@ Test(leading, leadership_that_is_taken_over_is_reported)
     friend_lead(term + 1, 3);
     FRIEND_WAIT(rig.gateway.changed == 1);
     cr_assert_eq(rig.gateway.change_error, 0, "%s", rig.gateway.change_detail);
-    cr_assert_str_eq(rig_lease().leader, "node1");
+    cr_assert_eq(strcmp(rig_lease().leader, "node1"), 0);
 }
 
 Test(leading, a_leader_hands_over_before_the_node_stops)

@@ -46,7 +46,7 @@ static void disk_mount_ext4(void)
     snprintf(command, sizeof(command),
              "truncate -s 32M %s && mkfs.ext4 -q -F %s && mount -o loop %s %s", image, image, image,
              folder.path);
-    if (system(command) != 0) // NOLINT(cert-env33-c): a test, with names of its own making
+    if (system(command) != 0) // NOLINT(bugprone-command-processor): the test makes the names
         cr_skip_test("needs loop devices and mkfs.ext4");
 }
 
@@ -275,7 +275,7 @@ Test(disk, a_segment_whose_zeros_the_device_refused_is_not_prepared)
              "mkfs.ext4 -q -b 4096 -O ^has_journal image && fallocate -l 6M image && "
              "mount -o loop image volume",
              folder.path);
-    if (system(command) != 0) // NOLINT(cert-env33-c): a test, with names of its own making
+    if (system(command) != 0) // NOLINT(bugprone-command-processor): the test makes the names
         cr_skip_test("needs loop devices and mkfs.ext4");
     cr_assert_neq(wal_prepare_segment(inner, 16u << 20, 0, &skips_zeros), 0);
     cr_assert_not(wal_prepared_is_unused(inner, 16u << 20));

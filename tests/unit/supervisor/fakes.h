@@ -41,7 +41,7 @@ unsigned fakes_traced(const char *name, const char *what);  /* how often it happ
 unsigned fakes_logged(const char *event, const char *more); /* lines with both; event may be "" */
 uint64_t fakes_traced_ms(const char *name, const char *what, unsigned which); /* boot time */
 bool fakes_is_alive(pid_t pid);
-bool fakes_state_has(const char *name, const char *line);    /* checks the worker's last start */
+bool fakes_state_has(const char *name, const char *wanted);  /* checks the worker's last start */
 uint64_t fakes_state_hex(const char *name, const char *key); /* the number after "SigIgn:" */
 
 #define FAKES_WAIT_FOR(condition)                                                                  \
