@@ -1,19 +1,15 @@
 // The name by which the cluster knows a process, and keeps its suspects apart.
 
 import { randomName } from "../net/transport.js";
+import { process } from "../runtime.js";
 
 const SUFFIX_CHARACTERS = 8;
 const LONGEST_LABEL = 128 - 1 - SUFFIX_CHARACTERS;
 
-/** Browsers have no `process`. */
-const { process } = globalThis as {
-  process?: { pid?: number; getBuiltinModule?(name: "os"): { hostname(): string } | undefined };
-};
-
 function hostAndProcess(): string {
   let host = "unknown";
   try {
-    host = process?.getBuiltinModule?.("os")?.hostname() ?? host;
+    host = process?.getBuiltinModule?.("os").hostname() ?? host;
   } catch {
     // Deno needs a permission for the host name. The suffix alone makes the name unique.
   }
