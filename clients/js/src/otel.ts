@@ -6,6 +6,7 @@ import type { Attributes, Context, Link, TracerProvider } from "@opentelemetry/a
 import type { Span as OtelSpan, TextMapGetter } from "@opentelemetry/api";
 
 import { pickOptions, warnOnce } from "./options.js";
+import { errorsIn } from "./suppressed.js";
 import type { JobHeaders, Operation, Span, Tracer } from "./net/tracer.js";
 
 export interface TracingOptions {
@@ -68,12 +69,14 @@ function attributesOf({ type, name, job, attempt }: Operation): Attributes {
 }
 
 /** Anything can be thrown. */
-function recordError(span: OtelSpan, error: unknown): void {
+function recordError(span: OtelSpan, thrown: unknown): void {
+  const errors = errorsIn(thrown);
+  const [error] = errors;
   const isError = error instanceof Error;
   const message = isError ? error.message : typeof error === "string" ? error : "";
   span.setAttribute("error.type", isError ? error.name : "_OTHER");
   span.setStatus({ code: SpanStatusCode.ERROR, message });
-  if (isError) span.recordException(error);
+  for (const one of errors) if (one instanceof Error) span.recordException(one);
 }
 
 function spanOf(span: OtelSpan, parent: Context, hasOwnContext: boolean): Span {

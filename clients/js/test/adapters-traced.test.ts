@@ -7,6 +7,7 @@ import {
   SimpleSpanProcessor,
   TracerProvider,
 } from "@opentelemetry/sdk-trace";
+import type { Client } from "insi";
 import { KeyvInsi } from "insi/keyv";
 import { tracing } from "insi/otel";
 import { createAdapter } from "insi/socket.io";
@@ -52,11 +53,27 @@ test("the repetitions of a failed deletion", async () => {
   expect(traced).not.toContain(true);
 });
 
-test("spans go to the provider that is given", async () => {
+/** The spans of a task, whose client has its own provider. */
+async function spansOf(task: (db: Client) => Promise<unknown>) {
   const exporter = new InMemorySpanExporter();
   const spanProcessors = [new SimpleSpanProcessor({ exporter })];
   const tracerProvider = new TracerProvider({ spanProcessors });
-  await client({ tracing: tracing({ tracerProvider }) }).publish("news", 1);
+  await task(client({ tracing: tracing({ tracerProvider }) }));
   await tracerProvider.forceFlush();
-  expect(exporter.getFinishedSpans().map(({ name }) => name)).toEqual(["publish news"]);
+  return exporter.getFinishedSpans();
+}
+
+test("spans go to the provider that is given", async () => {
+  const spans = await spansOf((db) => db.publish("news", 1));
+  expect(spans.map(({ name }) => name)).toEqual(["publish news"]);
+});
+
+test("a span has both errors of a SuppressedError", async () => {
+  const [, attempt] = await spansOf(async (db) => {
+    await db.queue("suppressed").push("x");
+    const error = new SuppressedError(new Error("cannot close"), new Error("declined"));
+    await (await db.queue("suppressed").pop())?.nack({ error });
+  });
+  const messages = attempt?.events.map(({ attributes }) => attributes?.["exception.message"]);
+  expect([attempt?.status.message, messages]).toEqual(["declined", ["declined", "cannot close"]]);
 });

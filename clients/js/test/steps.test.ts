@@ -157,6 +157,69 @@ test.each<[string, unknown]>([
   expect([isDead, await db.counter("unstorable").get()]).toEqual([true, 0n]);
 });
 
+const failingCleanup = (): Disposable => ({
+  [Symbol.dispose]() {
+    throw new Error("cannot close");
+  },
+});
+
+/** Runs a task in a block whose cleanup fails. */
+async function beforeFailingCleanup(task: () => unknown): Promise<void> {
+  // eslint-disable-next-line @typescript-eslint/no-unused-vars -- only its cleanup matters
+  using _ = failingCleanup();
+  await task();
+}
+
+const BOTH = /^[^\n]*declined.*; then in its cleanup: Error: cannot close\n/;
+
+test("a job's error names the handler's and that of its cleanup, however long they are", async () => {
+  const { item } = await workOnce(() =>
+    beforeFailingCleanup(function charge() {
+      throw new Error(`card\ndeclined ${"x".repeat(2000)}`, { cause: "no funds" });
+    }),
+  );
+  expect(item?.error).toMatch(BOTH);
+  expect(item?.error).toMatch(/at charge[^]*Caused by: no funds$/);
+});
+
+test("so it does as a cause, and after thousands of failed cleanups", async () => {
+  const { item } = await workOnce(() =>
+    beforeFailingCleanup(decline).catch((cause: unknown) => {
+      for (let count = 0; count < 20_000; count++) cause = new SuppressedError(count, cause);
+      throw new Error("no sale", { cause });
+    }),
+  );
+  expect(item?.error?.replace(/[^]*Caused by: /, "").concat("\n")).toMatch(BOTH);
+});
+
+test("a suspension is no failure if a cleanup fails, whose error is reported", async () => {
+  const { errors, item } = await workOnce((job) =>
+    beforeFailingCleanup(() => job.sleep("nap", 600)),
+  );
+  expect([errors, item?.state, item?.error]).toEqual([
+    ["Error: cannot close"],
+    "delayed",
+    undefined,
+  ]);
+});
+
+const lastTry = (job: Job) => job.step("charge", decline, { tries: 1 });
+
+test.each([
+  ["the handler", (job: Job) => beforeFailingCleanup(() => lastTry(job))],
+  ["an outer step", (job: Job) => job.step("pay", () => beforeFailingCleanup(() => lastTry(job)))],
+  ["its step", (job: Job) => job.step("pay", () => beforeFailingCleanup(decline), { tries: 1 })],
+])(
+  "StepFailed makes a dead letter with both errors if a cleanup fails in %s",
+  async (_, handler) => {
+    captureWarnings();
+    const { db, isDead } = await workOnce(handler);
+    expect(isDead).toBe(true);
+    const [letter] = await Array.fromAsync(db.queue(`steps ${queues}.dead`).items("ready"));
+    expect(letter?.error).toMatch(BOTH);
+  },
+);
+
 test("a result has its JSON form and type in the first run too", async () => {
   const job = (await (await pushed()).queue.pop()) as Job;
   const order = await job.step("order", () => Promise.resolve({ at: new Date(0), items: [1] }));

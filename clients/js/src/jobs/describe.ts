@@ -1,8 +1,13 @@
 // Fits anything that can be thrown into the KiB that a job keeps of its error.
 
+import { errorsIn } from "../suppressed.js";
+
 const MOST_BYTES = 1024;
 const SHORTEST_MESSAGE = 256;
 const LONGEST_CAUSE = 200;
+
+/** Two errors of this length fit into one cause. */
+const SHARE_OF_CAUSE = 85;
 
 /** Causes may form a cycle. */
 const DEEPEST_CAUSE = 32;
@@ -18,9 +23,17 @@ function cut(text: string, size: number): string {
   return new TextDecoder().decode(bytes.subarray(0, written));
 }
 
-function textOf(error: unknown): string {
+function ownText(error: unknown): string {
   const text = String(error);
   return text === "[object Object]" ? JSON.stringify(error) : text;
+}
+
+/** A SuppressedError gets one line for its first two errors, each with up to `share` bytes. */
+function textOf(error: unknown, share: number): string {
+  const errors = errorsIn(error);
+  if (errors.length === 1) return ownText(errors[0]);
+  const texts = errors.slice(0, 2).map((one) => cut(ownText(one), share).replaceAll("\n", " "));
+  return texts.join("; then in its cleanup: ");
 }
 
 /** Lines for the direct cause and the deepest one. An AggregateError leads to its first member. */
@@ -33,7 +46,9 @@ function causesOf(error: unknown): string {
     chain.push(error);
   }
   chain.splice(1, chain.length - 2);
-  return chain.map((cause) => `\nCaused by: ${cut(textOf(cause), LONGEST_CAUSE)}`).join("");
+  return chain
+    .map((cause) => `\nCaused by: ${cut(textOf(cause, SHARE_OF_CAUSE), LONGEST_CAUSE)}`)
+    .join("");
 }
 
 /** The text, the causes, the user's own frame, and the innermost others that fit. */
@@ -42,13 +57,14 @@ export function describe(error: unknown): string {
   let frames: string[] = [];
   let causes = "";
   try {
-    text = textOf(error);
+    text = textOf(error, SHORTEST_MESSAGE);
+    const [first] = errorsIn(error);
     // Only V8 begins a stack with the error's text. All put the innermost frame first.
-    const { stack = "" } = error as Error;
+    const { stack = "" } = first as Error;
     frames = stack
       .split("\n")
       .flatMap((line) => (/^\s+at |@.*:\d+$/.test(line) ? `\n${line}` : []));
-    causes = causesOf(error);
+    causes = causesOf(first);
   } catch {
     // A faulty error must not prevent the nack.
   }
