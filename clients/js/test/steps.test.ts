@@ -1,5 +1,7 @@
 // What only this language has of steps. Vitest fails a run in which a rejection is not handled.
+import { EventEmitter, on } from "node:events";
 import { setImmediate, setTimeout } from "node:timers/promises";
+import { runInNewContext } from "node:vm";
 
 import { InsiError, StepFailed, Suspended, type Job, type Tx } from "insi";
 import { expect, expectTypeOf, onTestFinished, test, vi } from "vitest";
@@ -145,6 +147,7 @@ test.each<[string, unknown]>([
   ["a bigint", { count: 1n }],
   ["NaN", [NaN]],
   ["a Map", { users: new Map([[1, 2]]) }],
+  ["an iterator", { mails: ["ada"].values().map(decline) }],
   ["bytes", Uint8Array.of(255)],
   ["promises", [Promise.resolve(1)]],
   ["a function", () => 1],
@@ -155,6 +158,26 @@ test.each<[string, unknown]>([
   );
   expect(errors).toEqual([expect.stringContaining("step 'report' has run, but cannot be stored")]);
   expect([isDead, await db.counter("unstorable").get()]).toEqual([true, 0n]);
+});
+
+const mails = () => new Set(["ada"]).values().map(decline);
+
+test.each<[string, () => unknown]>([
+  ["an iterator's map", mails],
+  ["one for each item", () => ["shop"].map(() => Promise.resolve(mails()))],
+  ["a wrapped iterator", () => Iterator.from({ next: () => ({ done: true, value: 0 }) })],
+  ["an iterator of another realm", () => runInNewContext("[1].values().filter(Boolean)") as object],
+  ["an async iterator", () => on(new EventEmitter(), "mail")],
+])("a handler or step that returns %s fails its attempt", async (_, work) => {
+  for (const handler of [work, (job: Job) => job.step("mail", work).then(() => undefined)]) {
+    const { item, steps } = await workOnce(handler);
+    expect([item?.error, steps]).toEqual([expect.stringContaining("an iterator"), undefined]);
+  }
+});
+
+test("a handler may return a collection that has a method next", async () => {
+  const { errors, item } = await workOnce(() => Object.assign(new Set([1]), { next: vi.fn() }));
+  expect([errors, item]).toEqual([[], undefined]);
 });
 
 const failingCleanup = (): Disposable => ({
