@@ -1,9 +1,10 @@
 import { setImmediate } from "node:timers/promises";
 
 import keyvTestSuite, { keyvIteratorTests } from "@keyv/test-suite";
-import { connect } from "insi";
+import { AuthenticationFailed, connect } from "insi";
 import { KeyvInsi } from "insi/keyv";
 import Keyv from "keyv";
+import Keyv6 from "keyv-6";
 import * as vitest from "vitest";
 
 const { afterAll, afterEach, describe, expect, test } = vitest;
@@ -27,6 +28,57 @@ afterEach(async () => {
 // The suite has the types of Vitest 4.
 describe("Keyv's suite", () => keyvTestSuite(vitest as never, Keyv, store));
 describe("Keyv's suite for iterators", () => keyvIteratorTests(vitest as never, Keyv, store));
+
+describe.each([
+  [5, Keyv as unknown as typeof Keyv6],
+  [6, Keyv6],
+])("Keyv %i", (release, Class) => {
+  const open = (namespace?: string, options = {}) => {
+    const store = new KeyvInsi({ client, prefix: `release ${release}/` });
+    return new Class({ store, ...(namespace && { namespace }), ...options });
+  };
+
+  test("each namespace lists and clears only its own entries, in a few requests", async () => {
+    const all = [undefined, "a", "ab", "a/b"].map((namespace) => open(namespace));
+    const keys = Array.from({ length: 30 }, (_, at) => `key ${at + 10}`);
+    for (const [value, keyv] of all.entries())
+      await keyv.setMany(keys.map((key) => ({ key, value })));
+    for (const [value, keyv] of all.entries()) {
+      expect(await Array.fromAsync(keyv.iterator())).toEqual(keys.map((key) => [key, value]));
+      const before = requests.length;
+      await keyv.clear();
+      expect(requests.length - before).toBeLessThan(3);
+      expect(await keyv.get("key 10")).toBeUndefined();
+    }
+  });
+
+  test.each([true, false])(
+    "calls for several keys, with checkExpired: %s",
+    async (checkExpired) => {
+      const keyv = open("many", { checkExpired });
+      const entries = [
+        { key: "a", value: 1, ttl: 500_000 },
+        { key: "b", value: 2 },
+      ];
+      expect(await keyv.setMany(entries)).toEqual([true, true]);
+      const stored = await Array.fromAsync(client.cache.list(`release ${release}/many/`));
+      expect(stored.map(({ ttl = 0 }) => Math.round(ttl / 100))).toEqual([5, 864]);
+      expect(await keyv.getMany(["a", "none", "b"])).toEqual([1, undefined, 2]);
+      expect(await keyv.hasMany(["a", "none"])).toEqual([true, false]);
+      expect(await keyv.deleteMany(["a", "none"])).toEqual(release === 5 ? false : [true, false]);
+      expect([await keyv.has("a"), await keyv.has("b")]).toEqual([false, true]);
+    },
+  );
+
+  test("failures go to a listener, and count as misses", async () => {
+    const onError = vitest.vi.fn();
+    const keyv = new Class(new KeyvInsi({ token: "insi_unknown" }));
+    keyv.on("error", onError);
+    const outcomes = [keyv.has("k"), keyv.get("k"), keyv.setMany([{ key: "k", value: 1 }])];
+    expect(await Promise.all(outcomes)).toEqual([false, undefined, [false]]);
+    expect(onError).toHaveBeenCalledWith(expect.any(AuthenticationFailed));
+  });
+});
 
 test("an entry lasts for its ttl, and at most for maxTtl", async () => {
   const keyv = new Keyv({ store: new KeyvInsi({ client, maxTtl: 1000 }), namespace: "ttl" });
