@@ -1,8 +1,9 @@
 import { guard } from "./arguments.js";
 import { download } from "./blobs.js";
 import { OutcomeUnknown } from "./errors.js";
-import { tagOf, warnOnce } from "./options.js";
+import { secondsOf, tagOf, warnOnce } from "./options.js";
 import { post, type CallOptions, type Transport } from "./net/transport.js";
+import type { Seconds } from "./time.js";
 
 export type Right = "read" | "write" | "publish" | "subscribe";
 
@@ -14,7 +15,7 @@ export interface CreateKeyOptions extends CallOptions {
   /** The key can use only keys and topics that begin with this. */
   prefix?: string | undefined;
   /** The seconds until the cluster revokes the key. */
-  expiresIn?: number | undefined;
+  expiresIn?: Seconds | undefined;
   /** The limits that a new scope has from its first moment. */
   limits?: Partial<Limits> | undefined;
 }
@@ -187,6 +188,7 @@ export class Admin {
   async createKey(name: string, options?: CreateKeyOptions): Promise<{ id: string; key: string }> {
     const names = [...KEY_RESTRICTIONS, "expiresIn", "scope", "limits", "signal"];
     const given = copyOf(options ?? {}, names);
+    if (given.expiresIn) given.expiresIn = secondsOf("expiresIn", given.expiresIn);
     if (given.scope) refuseMissing(given, KEY_RESTRICTIONS);
     if (given.scope && "expiresIn" in given && typeof given.expiresIn !== "number") {
       warnOnce("createKey's expiresIn is not a number;", "without one, a key never expires");

@@ -1,5 +1,20 @@
 // Clocks, pauses and cancellation. All durations are seconds.
 
+/** A `Temporal.Duration`. This type needs no declarations of Temporal, which some runtimes lack. */
+export interface Duration {
+  readonly [Symbol.toStringTag]: "Temporal.Duration";
+  readonly years: number;
+  readonly months: number;
+  readonly weeks: number;
+  total(unit: "seconds"): number;
+}
+
+/** A number of seconds, or a `Temporal.Duration` without weeks, months or years. */
+export type Seconds = number | Duration;
+
+/** Options whose durations `pickOptions` has turned into numbers. */
+export type InSeconds<Options> = { [Name in keyof Options]: Exclude<Options[Name], Duration> };
+
 /** A monotonic clock. */
 export const now = (): number => performance.now() / 1000;
 
