@@ -2,5 +2,5 @@
 
 /// <reference types="node" />
 
-/** Unlike an import, this does not disturb browsers and their bundlers. A bundler's may be empty. */
+/** Unlike an import, this does not disturb browsers. A bundler may supply an empty one. */
 export const { process } = globalThis as { process?: Partial<NodeJS.Process> };
