@@ -22,7 +22,7 @@ SOURCE = ROOT / "procs/gateway/api/openapi.yaml"
 TABLE = re.compile(
     r"^(<!-- (calls|request|fields) ([^>]+) -->\n).*?^(?=<!-- end -->)", re.MULTILINE | re.DOTALL
 )
-COMMON_NAMES = ("consistency", "encoding", "ignored")  # http.md explains these, and these errors
+COMMON_NAMES = ("consistency", "encoding")  # http.md explains these, and these errors
 COMMON_STATUSES = ("400", "401", "403", "413", "422", "429", "500", "503", "507")
 UNITS = {86400: "days", 3600: "hours", 1: "seconds"}
 

@@ -420,13 +420,13 @@ static void give_forms(void (*add)(struct slice seed))
                    "Content-Type: a/b\r\n\r\n\r\n--x;\r\n\r\n--x;y--after"));
 }
 
-/* The rule for warnings must cover each name that the rule for refusals matches. */
+/* A name that is spelt right is its own suggestion. */
 static void try_spelling(struct slice input)
 {
     static const char *const names[] = {"max_length", "delay", "keep_runs", NULL};
     const char *suggested = spelling_suggest(input, names);
     for (const char *const *name = names; *name; name++)
-        CHECK(suggested || !spelling_is_near(input, *name));
+        CHECK(suggested == *name || !slice_equal(input, slice_text(*name)));
 }
 
 static void give_spellings(void (*add)(struct slice seed))

@@ -86,7 +86,6 @@ void call_check_key(struct request *request)
         write_propose(request, &command);
 }
 
-/* Below level 3, workers report a missing key like a different value. */
 void call_check_failed(struct request *request, const struct inflight_outcome *outcome)
 {
     const uint64_t conditions = conditions_find(request->route, request->call);

@@ -76,7 +76,6 @@ int call_counters_iterate(struct request *request, struct map *map, MDB_txn *txn
     return page_end(&page, request, error);
 }
 
-/* The number 0 keeps the command of level 0, so it works during an upgrade. */
 void call_counters_new(struct request *request)
 {
     struct command command;

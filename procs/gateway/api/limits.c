@@ -292,7 +292,6 @@ void limits_propose(struct request *request, const struct scope *scope,
 
     if (create != NULL)
         calls[count++] = *create;
-    request_need_level(request, command_level((int)calls[count - 1].operation));
     audit_about_command(request, &calls[count - 1]);
     limits_pack_part(&for_storage, calls, count);
     limits_pack_part(&for_others, calls, 1);

@@ -177,7 +177,7 @@ void call_locks_acquired(struct request *request, const struct inflight_outcome 
     uint64_t ttl_ms;
     if (!locks_take_ttl(request, outcome, &ttl_ms))
         return;
-    if (request->write.gives_back && !take_hand_over(request, outcome)) {
+    if (!take_hand_over(request, outcome)) {
         request_refuse(request, REPLY_CONFLICT_HELD, "the client has left");
         return;
     }

@@ -23,10 +23,9 @@ info:
       within its `maxLength` may still be too long. Settings such as `limits.maxValue` are those of
       the node.
     - To retry a write safely, send an `Idempotency-Key` with it.
-    - Responses may get more fields in later releases. The server ignores most fields and
-      parameters that it does not know, unless you send `Prefer: handling=strict`.
-    - `x-since` names the first release that has a call, parameter or field. A field without it is
-      as old as its call or schema.
+    - Responses may get more fields in later releases. The server refuses fields and parameters
+      that it does not know.
+    - `x-since` marks the calls, parameters and fields that 1.3.0 lacks.
     - A GET that only reads also answers HEAD, except for streams, backups and the log.
     - An unknown path gets 404 NOT_FOUND with the reason `path`, and a wrong method 405
       METHOD_NOT_ALLOWED.
@@ -79,7 +78,6 @@ components:
       description: Text or base64, for up to `limits.maxValue` bytes (4 MiB by default).
       type: string
     Encoding: &Encoding
-      x-since: 0.3.0
       description: >-
         `base64` if the values beside it are in padded base64. A response has it exactly if its
         value is not UTF-8.
@@ -103,11 +101,10 @@ components:
       default: 0
       description: How long the call may wait. It must be 0 in a transaction.
     Delay: &Delay
-      {<<: *Seconds, maximum: 2592000, description: Until the item can be popped., x-since: 0.2.0}
+      {<<: *Seconds, maximum: 2592000, description: Until the item can be popped.}
     Lease: &Lease
       <<: *Seconds
       maximum: 86400
-      x-since: 0.2.0
       description: >-
         How long a pop reserves an item for its consumer. A queue's lease applies to pops that name
         none. With 0, a pop deletes the item at once.
@@ -116,33 +113,26 @@ components:
       <<: *Duration
       description: Up to `cache.maxTTL`. The default is `cache.defaultTTL`.
     Evict: &Evict
-      x-since: 0.5.0
       type: boolean
       default: false
       description: The cache entry may vanish before its time, when another write needs its space.
     FollowUp: &FollowUp
-      x-since: 0.6.0
       type: boolean
       default: false
       description: Marks the write as a consumer's, which may exceed the limits of memory.
     LockTtl: &LockTtl
       {<<: *Duration, maximum: 86400, default: 30, description: The time to live of the lock.}
     Exact: &Exact
-      {type: boolean, default: false, description: Refuse a sum below 0 instead of storing 0.,
-       x-since: 0.2.0}
+      {type: boolean, default: false, description: Refuse a sum below 0 instead of storing 0.}
     LeaseId: &LeaseId
-      {type: string, pattern: '^[0-9]+-[0-9]+-[0-9]+$', description: Names one attempt at an item.,
-       x-since: 0.2.0}
+      {type: string, pattern: '^[0-9]+-[0-9]+-[0-9]+$', description: Names one attempt at an item.}
     Job: &Job
-      x-since: 0.4.0
       description: Names an item for its whole life.
       type: string
       pattern: '^[0-9a-z]{1,80}$'
     Priority: &Priority
-      {type: integer, minimum: -9, maximum: 9, description: A higher one is popped first.,
-       x-since: 0.5.0}
+      {type: integer, minimum: -9, maximum: 9, description: A higher one is popped first.}
     Unique: &Unique
-      x-since: 0.5.0
       description: A name of up to 480 bytes, which only one job has until that is handed out.
       type: string
       minLength: 1
@@ -160,7 +150,7 @@ components:
       required: [value]
       properties: {step: *EntryName, signal: *EntryName, unique: *EntryName, value: *EntryValue}
     Journal: &Journal
-      {type: array, maxItems: 5000, items: *JournalEntry, x-since: 1.2.0,
+      {type: array, maxItems: 5000, items: *JournalEntry,
        description: 'The finished steps and the signals of a job, in the order of their arrival.'}
     JobHeaders: &JobHeaders
       type: object
@@ -169,24 +159,20 @@ components:
       additionalProperties: {type: string}
       description: >-
         Texts that stay with a job, such as the context of a trace. Names and values have up to
-        8 KiB together. Unless the request is strict, the server leaves out headers that it cannot
-        keep.
-      x-since: 0.9.0
+        8 KiB together.
     OrderKey: &OrderKey
       type: string
       minLength: 1
       maxLength: 480
       description: A queue hands out the jobs with one order key one at a time, oldest first.
-      x-since: 0.7.0
     BatchName: &BatchName
-      {<<: *Key, description: The batch that the job is a part of., x-since: 1.0.0}
+      {<<: *Key, description: The batch that the job is a part of.}
     Position: &Position
       {type: string, pattern: '^[0-9]+(-[0-9]+)?$', description: The index or position of an event.}
-    ApiKeyId: &ApiKeyId {type: string, pattern: '^key_[0-9a-fA-F]{24}$', x-since: 0.3.0}
+    ApiKeyId: &ApiKeyId {type: string, pattern: '^key_[0-9a-fA-F]{24}$'}
     ApiKeyOrId: &ApiKeyOrId {type: string, minLength: 1}
     Scope: &Scope {type: string, pattern: '^[0-9a-fA-F]{32}$'}
     ScopeOrKeyId: &ScopeOrKeyId
-      x-since: 0.3.0
       description: A scope, or the id of one of its API keys.
       type: string
       pattern: '^([0-9a-fA-F]{32}|key_[0-9a-fA-F]{24})$'
@@ -194,20 +180,6 @@ components:
     NodeId: &NodeId {type: string, minLength: 1, maxLength: 63}
     RaftAddress: &RaftAddress
       {type: string, minLength: 1, maxLength: 271, description: 'host:port of a `raftBinding`.'}
-
-    Ignored: &Ignored
-      x-since: 1.1.0
-      description: >-
-        What the call has succeeded without, because it was invalid, misspelt, or too new for the
-        cluster. Only the response of a call that is not strict has it, and it is never empty.
-      type: array
-      items:
-        title: IgnoredField
-        type: object
-        required: [field, reason]
-        properties:
-          field: {type: string, description: 'The name of a field, parameter or header.'}
-          reason: {type: string, description: For people. It may change.}
 
     Keyed: &Keyed {type: object, required: [key], properties: {key: *Key}}
     Item: &Item
@@ -219,13 +191,11 @@ components:
       required: [index]
       properties:
         index: *Index
-        ignored: *Ignored
         cancelled: &cancelled  # a schema of its own would change a return type of generated clients
           type: boolean
           description: >-
             Only for `/queue/batch/cancel`: whether the batch is now cancelled. If not, it had ended
             before.
-          x-since: 1.1.0
     Done:  # nothing refers to it, but generated clients have its name
       type: object
       properties: &done
@@ -235,29 +205,24 @@ components:
       required: [data]
       properties:
         next: {type: string, description: Present exactly if more follows. Send it as `after`.}
-        ignored: *Ignored
 
     LockCondition: &LockCondition
-      x-since: 0.4.0
       description: The write happens only while this fence holds this lock.
       type: object
       properties: {lock: *Key, fence: *Fence}
       dependentRequired: {lock: [fence], fence: [lock]}
     CacheConditions: &CacheConditions
-      x-since: 0.4.0
       allOf: [*LockCondition]
       properties:
         exists: &if_exists {type: boolean, description: 'The key must exist, or must not.'}
         old_value: &if_value {type: string, description: The key must have this value.}
         encoding: *Encoding
     ValueConditions: &ValueConditions
-      x-since: 0.4.0
       allOf: [*CacheConditions]
       properties:
         index: &if_index
           {<<: *Count, minimum: 1, description: The key must have been last written at this index.}
     CounterConditions: &CounterConditions
-      x-since: 0.4.0
       allOf: [*LockCondition]
       properties: {exists: *if_exists, old_value: *WholeNumber, index: *if_index}
 
@@ -267,26 +232,18 @@ components:
       properties:
         error_type: {type: string, description: For programs. Each response lists its types.}
         message: {type: string, description: For people. It may change.}
-        reason: {type: string, description: 'The cause, if the type has several.', x-since: 0.4.0}
-        call: {<<: *Count, description: 'The refused call of a transaction, counted from 0.',
-               x-since: 0.3.0}
-        index: {<<: *Count, description: The state in which `/get` found nothing., x-since: 0.2.0}
-        owner: {type: string, description: A holder of the lock., x-since: 0.2.0}
-        ttl: {<<: *Seconds, description: The time that this holder has left., x-since: 0.2.0}
-        max_ttl: {<<: *Seconds, description: The limit of a TTL_TOO_LONG., x-since: 0.7.0}
-        unknown_field: &unknown {type: string, description: The call lacks it., x-since: 0.8.0}
+        reason: {type: string, description: 'The cause, if the type has several.'}
+        call: {<<: *Count, description: 'The refused call of a transaction, counted from 0.'}
+        index: {<<: *Count, description: The state in which `/get` found nothing.}
+        owner: {type: string, description: A holder of the lock.}
+        ttl: {<<: *Seconds, description: The time that this holder has left.}
+        max_ttl: {<<: *Seconds, description: The limit of a TTL_TOO_LONG.}
+        unknown_field: &unknown {type: string, description: The call lacks it.}
         unknown_parameter: *unknown
-        suggestion: {type: string, description: A similar name that the call has., x-since: 0.8.0}
+        suggestion: {type: string, description: A similar name that the call has.}
 
   parameters:
-    Prefer: &Prefer
-      x-since: 0.4.0
-      name: Prefer
-      in: header
-      description: '`handling=strict` refuses fields and parameters that the call does not take.'
-      schema: {type: string}
     IdempotencyKey: &IdempotencyKey
-      x-since: 0.2.0
       name: Idempotency-Key
       in: header
       description: >-
@@ -294,7 +251,6 @@ components:
         key gets the first response, at any node.
       schema: {type: string, minLength: 1, maxLength: 128, pattern: '^[ -~]*$'}
     IdempotencySlot: &IdempotencySlot
-      x-since: 0.5.0
       name: Idempotency-Slot
       in: header
       description: >-
@@ -323,25 +279,22 @@ components:
       description: Send the whole blob instead of the range, unless it has this ETag.
       schema: {type: string}
     ContentDigest: &ContentDigest
-      x-since: 0.4.0
       name: Content-Digest
       in: header
       description: '`sha-256=:<base64>:` (RFC 9530). A body with another digest gets 400.'
       schema: {type: string}
     ContentMd5: &ContentMd5
-      x-since: 0.4.0
       name: Content-MD5
       in: header
       description: The MD5 of the body in base64. A body with another digest gets 400.
       schema: {type: string}
     KeptDisposition: &KeptDisposition
-      x-since: 0.4.0
       name: Content-Disposition
       in: header
       description: &kept The blob keeps it, and downloads return it.
       schema: &blob_header {type: string, maxLength: 255, pattern: '^[^\x00-\x1f\x7f]*$'}
     KeptCacheControl: &KeptCacheControl
-      {name: Cache-Control, in: header, description: *kept, schema: *blob_header, x-since: 0.4.0}
+      {name: Cache-Control, in: header, description: *kept, schema: *blob_header}
     LastEventId: &LastEventId
       name: Last-Event-ID
       in: header
@@ -353,7 +306,6 @@ components:
       description: With `stale` the node answers from its own state, also without a leader.
       schema: *ReadMode
     Raw: &Raw
-      x-since: 0.7.0
       name: raw
       in: query
       description: Return the bytes of the value as the body, and the other fields as headers.
@@ -389,23 +341,19 @@ components:
       description: How many keys a page may have.
       schema: {<<: *page_limit, maximum: 10000}
     RangeFrom: &RangeFrom
-      x-since: 0.4.0
       name: from
       in: query
       schema: {<<: *Prefix, description: Only this key and those above it. It need not exist.}
     RangeTo: &RangeTo
-      x-since: 0.4.0
       name: to
       in: query
       schema: {<<: *Prefix, description: Only keys below this one. It need not exist.}
     RangeReverse: &RangeReverse
-      x-since: 0.4.0
       name: reverse
       in: query
       description: Begin with the highest key. `after` then continues below its key.
       schema: {type: boolean, default: false}
     RangeDetails: &RangeDetails
-      x-since: 0.4.0
       name: details
       in: query
       description: >-
@@ -420,13 +368,11 @@ components:
       schema: {type: string, minLength: 1, maxLength: 481}
     AfterEvent: &AfterEvent {name: after, in: query, description: Resume here., schema: *Position}
     Ping: &Ping
-      x-since: 0.4.0
       name: ping
       in: query
       description: Seconds between two pings, if less than `sessions.pingInterval`.
       schema: {<<: *Seconds, minimum: 1}
     Rewind: &Rewind
-      x-since: 0.4.0
       name: rewind
       in: query
       description: If `after` is ahead of the log, send a gap with `rewound` and then new events.
@@ -434,15 +380,12 @@ components:
 
   headers:
     PreferenceApplied: &PreferenceApplied
-      x-since: 0.4.0
-      description: The request was handled strictly.
+      description: Sent if the request has a header `Prefer`.
       schema: {type: string, enum: [handling=strict]}
     IdempotencyReplayed: &IdempotencyReplayed
-      x-since: 0.2.0
       description: This is the response to an earlier request with the same `Idempotency-Key`.
       schema: {type: string, enum: ['true']}
     InsiLevel: &InsiLevel
-      x-since: 0.5.0
       description: The cluster's level, if the request has an `Idempotency-Key` or is a pipeline.
       schema: {type: integer}
     ETag: &ETag
@@ -451,14 +394,12 @@ components:
       schema: {type: string, pattern: '^"[0-9]+"$'}
     ContentRange: &ContentRange {required: true, schema: {type: string}}
     ContentDisposition: &ContentDisposition
-      {description: That of the PUT., schema: {type: string}, x-since: 0.4.0}
+      {description: That of the PUT., schema: {type: string}}
     CacheControl: &CacheControl
-      x-since: 0.4.0
       description: That of the PUT, or else `private, no-cache`.
       required: true
       schema: {type: string}
     PingInterval: &PingInterval
-      x-since: 0.4.0
       description: >-
         Seconds between two pings. It is missing if the response only tells an EventSource to retry.
       schema: *Seconds
@@ -479,7 +420,7 @@ components:
             title: Status
             type: object
             required: [status]
-            properties: {status: {title: OkStatus, type: string, enum: [ok]}, ignored: *Ignored}
+            properties: {status: {title: OkStatus, type: string, enum: [ok]}}
     WrittenWithoutKey: &WrittenWithoutKey {<<: *Written, headers: *read_headers}
 
     BadRequest: &BadRequest
@@ -590,23 +531,22 @@ components:
 x-templates:
   # Operations. A call of another shape or release replaces `parameters`, `security` or `x-since`.
   - &read
-    {security: [token: [read]], parameters: [*KeyInQuery, *Consistency, *Prefer], x-since: 0.1.0}
+    {security: [token: [read]], parameters: [*KeyInQuery, *Consistency]}
   - &list
     <<: *read
-    parameters: [*PagePrefix, *PageLimit, *PageAfter, *PageOffset, *Consistency, *Prefer]
+    parameters: [*PagePrefix, *PageLimit, *PageAfter, *PageOffset, *Consistency]
   - &list_with_values
     <<: *read
     parameters:
       [*PagePrefix, *RangeFrom, *RangeTo, *RangeReverse, *RangeLimit, *PageAfter, *PageOffset,
-       *PageValues, *RangeDetails, *Consistency, *Prefer]
-  - &write {security: [token: [write]], parameters: [*IdempotencyKey, *IdempotencySlot, *Prefer],
-            x-since: 0.1.0}
+       *PageValues, *RangeDetails, *Consistency]
+  - &write {security: [token: [write]], parameters: [*IdempotencyKey, *IdempotencySlot]}
   - &write_with_tags
     <<: *write
-    parameters: [*IdempotencyKey, *IdempotencySlot, {<<: *IfMatch, x-since: 0.4.0},
-                 {<<: *IfNoneMatch, x-since: 0.4.0}, *Prefer]
-  - &admin {security: [token: [root]], parameters: [*Prefer], x-since: 0.1.0}
-  - &public {security: [], parameters: [*Prefer], x-since: 0.1.0}
+    parameters: [*IdempotencyKey, *IdempotencySlot, *IfMatch,
+                 *IfNoneMatch]
+  - &admin {security: [token: [root]], parameters: []}
+  - &public {security: [], parameters: []}
   # Bodies.
   - &key_body {required: true, content: {application/json: {schema: *Keyed}}}
   - &bytes {type: string, format: binary}
@@ -635,11 +575,9 @@ paths:
         - name: after
           in: query
           description: With `wait`, answer when the key was set or deleted after this index.
-          x-since: 0.2.0
           schema: *Index
-        - {name: wait, in: query, schema: *Wait, x-since: 0.2.0}
+        - {name: wait, in: query, schema: *Wait}
         - *Consistency
-        - *Prefer
         - *Raw
       responses:
         <<: *errors
@@ -647,7 +585,7 @@ paths:
           <<: *found
           headers:
             <<: *read_headers
-            Insi-Index: {description: 'With `raw`: the `index`.', schema: *Index, x-since: 0.7.0}
+            Insi-Index: {description: 'With `raw`: the `index`.', schema: *Index}
           content:
             application/json:
               example: {data: 3 apples, index: 6}
@@ -655,7 +593,7 @@ paths:
                 title: StoredValue
                 type: object
                 required: [data, index]
-                properties: {data: *Value, encoding: *Encoding, index: *Index, ignored: *Ignored}
+                properties: {data: *Value, encoding: *Encoding, index: *Index}
             application/octet-stream: {schema: *bytes}
         '404': *NotFound
   /iterate/prefix:
@@ -687,12 +625,10 @@ paths:
                             key: *Key
                             value: *Value
                             encoding: *Encoding
-                            index: {<<: *Count, description: The last write of a value.,
-                                    x-since: 0.4.0}
-                            ttl: {<<: *Seconds, description: The time that a cache entry has left.,
-                                  x-since: 0.4.0}
+                            index: {<<: *Count, description: The last write of a value.}
+                            ttl: {<<: *Seconds, description: The time that a cache entry has left.}
                             evict: *Evict
-                            bytes: {<<: *Count, description: The size of the value., x-since: 0.4.0}
+                            bytes: {<<: *Count, description: The size of the value.}
   /set:
     post:
       <<: *write_with_tags
@@ -760,7 +696,7 @@ paths:
               title: BumpRequest
               allOf: [*Keyed, *ValueConditions]
               required: [value]
-              properties: {value: *WholeNumber, exact: &exact {<<: *Exact, x-since: 0.4.0}}
+              properties: {value: *WholeNumber, exact: *Exact}
       responses:
         <<: *write_results
         '200':
@@ -777,7 +713,6 @@ paths:
     post:
       <<: *write
       operationId: appendValue
-      x-since: 0.2.0
       tags: [values]
       summary: Add to the end of a value, or create it
       requestBody: {required: true, content: {application/json: {schema: *Set}}}
@@ -833,7 +768,6 @@ paths:
     post:
       <<: *write
       operationId: deletePrefix
-      x-since: 0.4.0
       tags: [values]
       summary: Delete values, counters or cache entries by prefix
       description: >-
@@ -877,11 +811,9 @@ paths:
       parameters:
         - *KeyInQuery
         - *Consistency
-        - *Prefer
         - name: wait
           in: query
           description: If there is no entry, wait up to this many seconds for one.
-          x-since: 0.6.0
           schema: *Wait
         - *Raw
       responses:
@@ -890,9 +822,8 @@ paths:
           <<: *found
           headers:
             <<: *read_headers
-            Insi-TTL: {description: 'With `raw`: the `ttl`.', schema: *Seconds, x-since: 0.7.0}
+            Insi-TTL: {description: 'With `raw`: the `ttl`.', schema: *Seconds}
             Insi-Evict:
-              x-since: 0.7.0
               description: 'With `raw`: the entry is evictable.'
               schema: {type: string, enum: ['true']}
           content:
@@ -902,8 +833,7 @@ paths:
                 title: CacheEntry
                 type: object
                 required: [data, ttl]
-                properties: {data: *Value, encoding: *Encoding, ttl: *Seconds, evict: *Evict,
-                             ignored: *Ignored}
+                properties: {data: *Value, encoding: *Encoding, ttl: *Seconds, evict: *Evict}
             application/octet-stream: {schema: *bytes}
         '404': *NotFound
   /cache/iterate/prefix:
@@ -945,7 +875,6 @@ paths:
     post:
       <<: *write
       operationId: touchCacheEntry
-      x-since: 0.4.0
       tags: [cache]
       summary: Give an entry a new time to live
       requestBody:
@@ -987,7 +916,6 @@ paths:
     post:
       <<: *write
       operationId: bumpCacheEntry
-      x-since: 0.2.0
       tags: [cache]
       summary: Add to the integer that an entry holds
       description: A missing entry counts as 0 and gets `ttl`. An existing one keeps its deadline.
@@ -1000,7 +928,7 @@ paths:
               title: CacheBumpRequest
               allOf: [*Keyed, *CacheConditions]
               required: [value]
-              properties: {value: *WholeNumber, ttl: *CacheTtl, exact: *exact}
+              properties: {value: *WholeNumber, ttl: *CacheTtl, exact: *Exact}
       responses:
         <<: *write_results
         '200':
@@ -1036,16 +964,12 @@ paths:
                 properties:
                   key: *Key
                   value: *Count
-                  text: &text {<<: *digits, description: 'The same number, where doubles round it.',
-                               x-since: 0.2.0}
-                  index: {<<: *Count, description: Its last write. Only in a transaction.,
-                          x-since: 0.3.0}
-                  ignored: *Ignored
+                  text: &text {<<: *digits, description: 'The same number, where doubles round it.'}
+                  index: {<<: *Count, description: Its last write. Only in a transaction.}
   /atomic/iterate/prefix:
     get:
       <<: *list_with_values
       operationId: listCounters
-      x-since: 0.2.0
       tags: [counters]
       summary: List keys in byte order
       responses:
@@ -1067,16 +991,15 @@ paths:
                           type: object
                           required: [key]
                           properties: {key: *Key, value: *Count, text: *text,
-                                       index: {<<: *Index, x-since: 0.4.0}}
+                                       index: *Index}
   /batchget:
     post:
       <<: *read
       operationId: getValues
-      x-since: 0.4.0
       tags: [values]
       summary: Get several values, cache entries or counters at one moment
       description: It only reads. Each key counts as a request for the rate limits.
-      parameters: [*Consistency, *Prefer]
+      parameters: [*Consistency]
       requestBody:
         required: true
         content:
@@ -1114,7 +1037,6 @@ paths:
                             {data: *Value, encoding: *Encoding, index: *Index, ttl: *Seconds,
                              evict: *Evict, key: *Key, value: *Count, text: *text}
                         - {type: 'null'}
-                  ignored: *Ignored
   /atomic/add:
     post:
       <<: *write
@@ -1159,7 +1081,7 @@ paths:
           application/json:
             schema: &CounterCreate
               title: CounterCreateRequest
-              allOf: [*Keyed, {type: object, properties: {value: *WholeNumber}, x-since: 0.4.0}]
+              allOf: [*Keyed, {type: object, properties: {value: *WholeNumber}}]
               properties: {overwrite: {type: boolean, default: false}}
       responses: {<<: *write_results, '409': *Exists}
   /atomic/delete:
@@ -1181,7 +1103,6 @@ paths:
     post:
       <<: *write
       operationId: acquireLock
-      x-since: 0.2.0
       tags: [locks]
       summary: Acquire a lock, or wait for it
       requestBody:
@@ -1215,7 +1136,7 @@ paths:
                 title: Acquisition
                 type: object
                 required: [key, fence, ttl]
-                properties: {key: *Key, fence: *Fence, ttl: *Seconds, ignored: *Ignored}
+                properties: {key: *Key, fence: *Fence, ttl: *Seconds}
         '409':
           description: The lock is not free. LOCK_LOST means that a retried request came too late.
           content: {application/json: {schema: {title: HeldError, allOf: [*Error], properties: {
@@ -1224,7 +1145,6 @@ paths:
     post:
       <<: *write
       operationId: releaseLock
-      x-since: 0.2.0
       tags: [locks]
       summary: Release a lock
       requestBody:
@@ -1242,7 +1162,6 @@ paths:
     post:
       <<: *write
       operationId: renewLock
-      x-since: 0.2.0
       tags: [locks]
       summary: Keep a lock for `ttl` from now
       requestBody:
@@ -1262,7 +1181,6 @@ paths:
     get:
       <<: *read
       operationId: getLock
-      x-since: 0.2.0
       tags: [locks]
       summary: Show who holds a lock, and how many wait
       parameters:
@@ -1270,10 +1188,8 @@ paths:
         - name: details
           in: query
           description: Also list the first 100 acquisitions that wait.
-          x-since: 0.4.0
           schema: {type: boolean, default: false}
         - *Consistency
-        - *Prefer
       responses:
         <<: *errors
         '200':
@@ -1288,7 +1204,6 @@ paths:
                   key: *Key
                   waiting: *Count
                   waiters:
-                    x-since: 0.4.0
                     description: Only with `details`, in the order of the line.
                     type: array
                     items:
@@ -1303,12 +1218,10 @@ paths:
                       type: object
                       required: [owner, fence, ttl]
                       properties: {owner: {type: string}, fence: *Fence, ttl: *Seconds}
-                  ignored: *Ignored
   /lock/list:
     get:
       <<: *list
       operationId: listLocks
-      x-since: 0.4.0
       tags: [locks]
       summary: List the locks that somebody holds or waits for
       responses:
@@ -1344,7 +1257,6 @@ paths:
                     - *Keyed
                     - &QueueSettings
                       title: QueueSettings
-                      x-since: 0.2.0
                       type: object
                       properties:
                         lease: *Lease
@@ -1357,54 +1269,47 @@ paths:
                         dead:
                           <<: *Key
                           description: The dead-letter queue. The server creates it if necessary.
-                        max_leased: {<<: *Count, maximum: 1000000, x-since: 0.7.0,
+                        max_leased: {<<: *Count, maximum: 1000000,
                                      description: How many jobs may be leased at a time.}
                         order_by_topic:
                           type: boolean
-                          x-since: 0.7.0
                           description: >-
                             Later jobs of a consumer group get their event's topic as their order
                             key.
-                        max_length: {<<: *Count, x-since: 0.8.0,
+                        max_length: {<<: *Count,
                                      description: A push beyond this many jobs gets 507.}
                         expire_after:
                           <<: *Seconds
                           maximum: 34560000
-                          x-since: 0.8.0
                           description: >-
                             How long a ready job may wait for a pop: 0, or at least 1 second.
                         rate_limit:
                           <<: *Count
                           maximum: 1000000000
-                          x-since: 1.0.0
                           description:
                             How many jobs all pops together get in any `rate_per` seconds.
-                        rate_per: {<<: *Seconds, minimum: 0.001, maximum: 2678400, x-since: 1.0.0,
+                        rate_per: {<<: *Seconds, minimum: 0.001, maximum: 2678400,
                                    description: The window of `rate_limit`. A limit needs it.}
                         keep_runs:
                           <<: *Seconds
                           maximum: 2678400
-                          x-since: 1.1.0
                           description: How long the queue keeps its past runs. 0 deletes them.
                   properties:
                     paused:
                       type: boolean
-                      x-since: 0.4.0
                       description: >-
                         Pops and peeks find a paused queue empty, and pops with `wait` keep waiting.
                         Everything else continues.
                     create:
                       type: boolean
                       default: true
-                      x-since: 0.4.0
                       description: With `false`, a missing queue gets 404 instead of being created.
                     follow_up: *FollowUp
                     no_dead:
                       type: boolean
-                      x-since: 0.9.0
                       description:
                         Removes `dead` and `max_attempts`. The dead letters stay where they are.
-                    pause_for: {<<: *Seconds, maximum: 2678400, x-since: 1.0.0,
+                    pause_for: {<<: *Seconds, maximum: 2678400,
                                 description: Pauses the queue for at least this long.}
               properties:
                 topics: &topics
@@ -1415,7 +1320,6 @@ paths:
                     Makes the queue a consumer group: each later event of these topics, or prefixes
                     followed by `*`, also becomes a job. `[]` removes them. It needs the right
                     `subscribe`, and a transaction cannot set it.
-                  x-since: 0.5.0
       responses: {<<: *write_results, '404': *NoQueue, '409': *Exists}
   /queue/delete:
     post:
@@ -1443,8 +1347,7 @@ paths:
                            follow_up: *FollowUp, order_key: *OrderKey, headers: *JobHeaders,
                            batch: *BatchName,
                            expiry_delay: {type: number, minimum: 0, maximum: 34560000,
-                                          description: Seconds before `expire_after` counts.,
-                                          x-since: 0.10.0},
+                                          description: Seconds before `expire_after` counts.},
                            journal: *Journal}
       responses:
         <<: *write_results
@@ -1463,8 +1366,7 @@ paths:
                       key: *Key
                       new_length: *Count
                       job: *Job
-                      existed: {type: boolean, description: That job had the name already.,
-                                x-since: 0.5.0}
+                      existed: {type: boolean, description: That job had the name already.}
         '404': *NoQueue
         '409':
           description: The lock is lost, or the batch takes no parts.
@@ -1492,9 +1394,9 @@ paths:
               properties:
                 wait: *Wait
                 lease: *Lease
-                count: {type: integer, minimum: 1, maximum: 1000, x-since: 0.2.0}
+                count: {type: integer, minimum: 1, maximum: 1000}
                 consumer: &consumer
-                  {type: string, minLength: 1, maxLength: 128, x-since: 0.8.0,
+                  {type: string, minLength: 1, maxLength: 128,
                    description: The name of the process. It keeps poison jobs apart.}
       responses:
         <<: *write_results
@@ -1514,18 +1416,16 @@ paths:
                     type: object
                     properties: &popped_item
                                 {value: *Value, encoding: *Encoding, index: *Index, id: *LeaseId,
-                                 job: *Job, attempt: {<<: *Count, x-since: 0.2.0},
-                                 lease: {<<: *Seconds, x-since: 0.2.0}, priority: *Priority,
+                                 job: *Job, attempt: *Count,
+                                 lease: *Seconds, priority: *Priority,
                                  order_key: *OrderKey, headers: *JobHeaders, batch: *BatchName,
-                                 suspect: &suspect {type: boolean, x-since: 0.8.0,
+                                 suspect: &suspect {type: boolean,
                                                     description: It may have killed a consumer.},
                                  journal: *Journal,
-                                 crowded: {type: boolean, x-since: 1.2.0, description:
+                                 crowded: {type: boolean, description:
                                            'Space is short, so a job should begin no steps.'}}
                 properties: &popped
-                  items: {type: array, items: *PoppedItem, description: If the pop has `count`.,
-                          x-since: 0.2.0}
-                  ignored: *Ignored
+                  items: {type: array, items: *PoppedItem, description: If the pop has `count`.}
         '404': *NoItem
         '409':
           description: A retried request has taken the place of this one in the line.
@@ -1535,7 +1435,6 @@ paths:
     post:
       <<: *write
       operationId: ackItems
-      x-since: 0.2.0
       tags: [queues]
       summary: Delete items that are done
       requestBody:
@@ -1566,7 +1465,6 @@ paths:
     post:
       <<: *write
       operationId: nackItem
-      x-since: 0.2.0
       tags: [queues]
       summary: Return items to their queue
       requestBody:
@@ -1578,12 +1476,9 @@ paths:
               allOf: [*Ack]
               properties:
                 delay: *Delay
-                counts: {type: boolean, default: true, description: Whether the attempt has failed.,
-                         x-since: 0.4.0}
-                error: {type: string, maxLength: 1024, description: 'Why, in at most 1024 bytes.',
-                        x-since: 0.4.0}
-                dead: {type: boolean, default: false, description: Make it a dead letter at once.,
-                       x-since: 0.5.0}
+                counts: {type: boolean, default: true, description: Whether the attempt has failed.}
+                error: {type: string, maxLength: 1024, description: 'Why, in at most 1024 bytes.'}
+                dead: {type: boolean, default: false, description: Make it a dead letter at once.}
       responses:
         <<: *settled
         '409':
@@ -1594,7 +1489,6 @@ paths:
     post:
       <<: *write
       operationId: extendLease
-      x-since: 0.2.0
       tags: [queues]
       summary: Keep items for `lease` from now
       requestBody:
@@ -1611,7 +1505,6 @@ paths:
     post:
       <<: *write
       operationId: recordStep
-      x-since: 1.2.0
       tags: [queues]
       summary: Add a finished step to a job's journal, and keep the job for `lease` from now
       requestBody:
@@ -1641,7 +1534,6 @@ paths:
     post:
       <<: *write
       operationId: signalJob
-      x-since: 1.2.0
       tags: [queues]
       summary: Add a signal to a job's journal, and wake the job if it is postponed
       description: >-
@@ -1667,7 +1559,6 @@ paths:
       <<: *write
       security: [token: [read, write]]
       operationId: moveJobs
-      x-since: 0.4.0
       tags: [queues]
       summary: Move jobs to another queue, make them ready now, or retry dead letters
       description: >-
@@ -1696,15 +1587,13 @@ paths:
                     properties: &moved
                       moved: *Count
                       more: {type: boolean}
-                      skipped: {<<: *Count, description: Items without `from`. They stay.,
-                                x-since: 0.5.0}
-                      first_skipped: {<<: *Job, x-since: 0.5.0}
+                      skipped: {<<: *Count, description: Items without `from`. They stay.}
+                      first_skipped: *Job
         '404': *NoQueue
   /queue/remove:
     post:
       <<: *write
       operationId: removeJobs
-      x-since: 0.4.0
       tags: [queues]
       summary: Delete jobs, in whichever state
       requestBody:
@@ -1717,7 +1606,7 @@ paths:
               required: [jobs]
               properties:
                 jobs: *Jobs
-                completed: {type: boolean, description: Count them as completed., x-since: 0.10.0}
+                completed: {type: boolean, description: Count them as completed.}
       responses:
         <<: *write_results
         '200':
@@ -1737,7 +1626,6 @@ paths:
     post:
       <<: *write
       operationId: purgeQueue
-      x-since: 0.4.0
       tags: [queues]
       summary: Delete all items, and keep the queue
       requestBody: *key_body
@@ -1746,7 +1634,6 @@ paths:
     get:
       <<: *read
       operationId: listJobs
-      x-since: 0.4.0
       tags: [queues]
       summary: List jobs in the order in which they will come
       parameters:
@@ -1775,19 +1662,16 @@ paths:
             together with `state`, `after` or `order_key`.
           schema: *Job
         - *Consistency
-        - *Prefer
         - name: order_key
           in: query
           description: >-
             Only the jobs of this order key: its holder, then the blocked ones, then dead letters.
             They are in any state unless you send `state`.
           schema: *OrderKey
-          x-since: 0.8.0
         - name: journal
           in: query
           description: With `true`, each job has its `journal`, however long that is.
           schema: {type: boolean, default: false}
-          x-since: 1.2.0
       responses:
         <<: *errors
         '200':
@@ -1813,7 +1697,7 @@ paths:
                         bytes: {<<: *Count,
                                 description: 'The size of the value, without the headers.'}
                         journal: *Journal
-                        journal_bytes: {<<: *Count, x-since: 1.2.0,
+                        journal_bytes: {<<: *Count,
                                         description: 'The size of its journal, if it has one.'}
                         attempts:
                           <<: *Count
@@ -1827,11 +1711,10 @@ paths:
                         batch: *BatchName
                         age: {<<: *Seconds, description: Seconds since the push.}
                         due: {<<: *Seconds, description: Seconds until its lease or delay ends.}
-                        expiry_delay: {<<: *Seconds, x-since: 0.10.0,
+                        expiry_delay: {<<: *Seconds,
                                        description: Seconds until `expire_after` begins to count.}
                         held:
                           <<: *Seconds
-                          x-since: 0.5.0
                           description: >-
                             Seconds since the pop of a leased job, however often its lease was
                             extended.
@@ -1854,7 +1737,6 @@ paths:
     get:
       <<: *read
       operationId: listRuns
-      x-since: 1.1.0
       tags: [queues]
       summary: Show the past runs of a queue with `keep_runs`, the newest first
       parameters:
@@ -1863,7 +1745,6 @@ paths:
         - {name: after, in: query, description: The last `next`., schema: {type: string}}
         - *PageLimit
         - *Consistency
-        - *Prefer
       responses:
         <<: *errors
         '200':
@@ -1940,62 +1821,51 @@ paths:
                   key: *Key
                   length: {<<: *Count,
                            description: 'The queue''s ready items, which can be popped now.'}
-                  leased: {<<: *Count, x-since: 0.2.0, description: Items that consumers hold.}
-                  delayed: {<<: *Count, x-since: 0.2.0, description: Items that become ready later.}
+                  leased: {<<: *Count, description: Items that consumers hold.}
+                  delayed: {<<: *Count, description: Items that become ready later.}
                   blocked:
                     <<: *Count
-                    x-since: 0.7.0
                     description: Items that wait for an earlier one with the same order key.
                   oldest:
                     <<: *Seconds
-                    x-since: 0.4.0
                     description:
                       Seconds for which the first ready item of any priority has been ready, or 0.
                   oldest_blocked:
                     <<: *Seconds
-                    x-since: 0.8.0
                     description: Seconds for which the first blocked item has been blocked, or 0.
-                  paused: {type: boolean, x-since: 0.4.0,
+                  paused: {type: boolean,
                            description: Whether the setting `paused` is on.}
                   pause_for:
                     <<: *Seconds
-                    x-since: 1.0.0
                     description: Seconds that are left of a timed pause, if there is one.
                   resumes_in:
                     <<: *Seconds
-                    x-since: 1.0.0
                     description: >-
                       Seconds until `rate_limit` and `pause_for` allow the next job, if it has to
                       wait.
                   pushed:
                     <<: *Count
-                    x-since: 0.10.0
                     description: >-
                       New jobs, also from events. A `unique` push that has found its job does not
                       count, nor do moved jobs and dead letters.
                   completed:
                     <<: *Count
-                    x-since: 0.10.0
                     description:
                       Jobs that were acked, popped without a lease, or removed as `completed`.
                   failed:
                     <<: *Count
-                    x-since: 0.10.0
                     description:
                       Attempts that ended with a nack that counts, or whose lease ran out.
                   last_completed:
                     <<: *Seconds
-                    x-since: 0.10.0
                     description: Seconds since the last completion, if there was one.
-                  run_seconds: {<<: *Seconds, x-since: 0.10.0,
+                  run_seconds: {<<: *Seconds,
                                 description: The total time from pop to ack of all `timed_runs`.}
-                  timed_runs: {<<: *Count, x-since: 0.10.0,
+                  timed_runs: {<<: *Count,
                                description: Acks that came before the end of their lease.}
                   waiting:
                     <<: *Count
-                    x-since: 0.10.0
                     description: Pops that wait now, at all nodes. A busy worker has none.
-                  ignored: *Ignored
         '404': *NoQueue
   /queue/peek:
     get:
@@ -2013,14 +1883,12 @@ paths:
                 title: PeekedItem
                 type: object
                 required: [key, value]
-                properties: {key: *Key, value: *Value, encoding: *Encoding, headers: *JobHeaders,
-                             ignored: *Ignored}
+                properties: {key: *Key, value: *Value, encoding: *Encoding, headers: *JobHeaders}
         '404': *NoItem
   /queue/list:
     get:
       <<: *list
       operationId: listQueues
-      x-since: 0.2.0
       tags: [queues]
       summary: List queues with their lengths and settings
       responses:
@@ -2039,15 +1907,14 @@ paths:
                       title: Queue
                       allOf: [*QueueLength, *QueueSettings]
                       properties:
-                        dead_length: {<<: *Count, x-since: 0.3.0}
+                        dead_length: *Count
                         topics: *topics
-                        discarded: {<<: *Count, x-since: 0.9.0,
+                        discarded: {<<: *Count,
                                     description: Jobs that expired while it had no `dead`.}
   /queue/batch/new:
     post:
       <<: *write
       operationId: createJobBatch
-      x-since: 1.0.0
       tags: [queues]
       summary: Begin a batch, which counts jobs and then pushes a final one
       requestBody:
@@ -2069,7 +1936,6 @@ paths:
     post:
       <<: *write
       operationId: sealJobBatch
-      x-since: 1.0.0
       tags: [queues]
       summary: Let a batch end as soon as it has no open part
       requestBody: *key_body
@@ -2078,7 +1944,6 @@ paths:
     post:
       <<: *write
       operationId: cancelJobBatch
-      x-since: 1.0.0
       tags: [queues]
       summary: Remove the open parts of a batch, and end it
       requestBody: *key_body
@@ -2087,7 +1952,6 @@ paths:
     post:
       <<: *write
       operationId: deleteJobBatch
-      x-since: 1.0.0
       tags: [queues]
       summary: Delete a batch with its failures, if it exists
       requestBody: *key_body
@@ -2096,7 +1960,6 @@ paths:
     get:
       <<: *read
       operationId: getJobBatch
-      x-since: 1.0.0
       tags: [queues]
       summary: Show the progress of a batch
       responses:
@@ -2118,13 +1981,11 @@ paths:
                   succeeded: *Count
                   failed: *Count
                   ended_ago: {<<: *Seconds, description: Since it has ended.}
-                  ignored: *Ignored
         '404': *NotFound
   /queue/batch/list:
     get:
       <<: *list
       operationId: listJobBatches
-      x-since: 1.0.0
       tags: [queues]
       summary: List batches with their progress
       responses:
@@ -2141,7 +2002,6 @@ paths:
     get:
       <<: *read
       operationId: listJobBatchFailures
-      x-since: 1.0.0
       tags: [queues]
       summary: List the first 10,000 parts of a batch that have failed
       parameters: &page_of_parts
@@ -2149,7 +2009,6 @@ paths:
         - {name: after, in: query, description: The last `next`., schema: {type: string}}
         - *PageLimit
         - *Consistency
-        - *Prefer
       responses:
         <<: *errors
         '200':
@@ -2177,7 +2036,6 @@ paths:
     get:
       <<: *read
       operationId: listJobBatchParts
-      x-since: 1.1.0
       tags: [queues]
       summary: List the open parts of a batch
       parameters: *page_of_parts
@@ -2232,11 +2090,10 @@ paths:
     get:
       security: &subscriber [token: [subscribe], queryToken: [subscribe]]
       operationId: streamEvents
-      x-since: 0.1.0
       tags: [events]
       summary: Subscribe with Server-Sent Events
       description: Events come in the order of the log, each once. Resume at any node.
-      parameters: [*Topics, *AfterEvent, *LastEventId, *Ping, *Rewind, *Consistency, *Prefer]
+      parameters: [*Topics, *AfterEvent, *LastEventId, *Ping, *Rewind, *Consistency]
       responses:
         <<: *errors
         '200':
@@ -2265,7 +2122,6 @@ paths:
                             index: *Index
                             emitted_at: {type: string, format: date-time}
                             position:
-                              x-since: 0.3.0
                               <<: *Position
                               description: Within a transaction. Resume after it instead of `index`.
                         - title: Gap
@@ -2277,13 +2133,12 @@ paths:
                               type: object
                               required: [from, to]
                               properties: {from: *Index, to: *Index}
-                            rewound: {type: boolean, x-since: 0.4.0}
+                            rewound: {type: boolean}
                         - *Indexed
   /events/subscribe:
     get:
       security: *subscriber
       operationId: subscribeEvents
-      x-since: 0.1.0
       tags: [events]
       summary: Subscribe with a WebSocket
       parameters:
@@ -2292,12 +2147,10 @@ paths:
         - name: positions
           in: query
           description: Send a frame with only an `index` at each ping.
-          x-since: 0.2.0
           schema: {type: boolean, default: false}
         - *Ping
         - *Rewind
         - *Consistency
-        - *Prefer
       responses:
         <<: *errors
         '101':
@@ -2308,7 +2161,6 @@ paths:
     get:
       security: [token: [read], queryToken: [read]]
       operationId: watchKeys
-      x-since: 0.2.0
       tags: [watching]
       summary: Get keys, and then every change of them
       description: Needs either `prefix` or `key`. Without `after`, the state comes first.
@@ -2327,7 +2179,6 @@ paths:
         - *LastEventId
         - *Ping
         - *Consistency
-        - *Prefer
       responses:
         <<: *errors
         '101':
@@ -2365,7 +2216,7 @@ paths:
                               ttl: *Seconds
                               deleted: {type: boolean}
                               expired: {type: boolean}
-                              evicted: {type: boolean, x-since: 0.5.0}
+                              evicted: {type: boolean}
         '426': *NoWebSocket
 
   # ---- transactions ----------------------------------------------------------------------------
@@ -2374,7 +2225,6 @@ paths:
       <<: *write
       security: [token: []]
       operationId: transact
-      x-since: 0.3.0
       tags: [transactions]
       summary: Apply several calls in order, all or none
       description: >-
@@ -2413,13 +2263,13 @@ paths:
   {<<: *call, title: BatchSetCall, allOf: [*BatchSet], properties: {call: {const: /batchset}}},
   {<<: *call, title: BatchDeleteCall, allOf: [*BatchDelete],
    properties: {call: {const: /batchdelete}}},
-  {<<: *call, title: DeletePrefixCall, allOf: [*DeletePrefix], x-since: 0.4.0,
+  {<<: *call, title: DeletePrefixCall, allOf: [*DeletePrefix],
    properties: {call: {const: /delete/prefix}}},
   {<<: *call, title: CacheGetCall, allOf: [*Keyed], properties: {call: {const: /cache/get}}},
   {<<: *call, title: CacheSetCall, allOf: [*CacheSet], properties: {call: {const: /cache/set}}},
   {<<: *call, title: CacheDeleteCall, allOf: [*CacheDelete],
    properties: {call: {const: /cache/delete}}},
-  {<<: *call, title: CacheTouchCall, allOf: [*CacheTouch], x-since: 0.4.0,
+  {<<: *call, title: CacheTouchCall, allOf: [*CacheTouch],
    properties: {call: {const: /cache/touch}}},
   {<<: *call, title: CacheCreateCall, allOf: [*CacheCreate],
    properties: {call: {const: /cache/setnx}}},
@@ -2447,23 +2297,23 @@ paths:
   {<<: *call, title: AckCall, allOf: [*Ack], properties: {call: {const: /queue/ack}}},
   {<<: *call, title: NackCall, allOf: [*Nack], properties: {call: {const: /queue/nack}}},
   {<<: *call, title: ExtendCall, allOf: [*Extend], properties: {call: {const: /queue/extend}}},
-  {<<: *call, title: StepCall, allOf: [*Step], x-since: 1.2.0,
+  {<<: *call, title: StepCall, allOf: [*Step],
    properties: {call: {const: /queue/step}}},
-  {<<: *call, title: SignalCall, allOf: [*Signal], x-since: 1.2.0,
+  {<<: *call, title: SignalCall, allOf: [*Signal],
    properties: {call: {const: /queue/signal}}},
-  {<<: *call, title: MoveCall, allOf: [*Move], x-since: 0.4.0,
+  {<<: *call, title: MoveCall, allOf: [*Move],
    properties: {call: {const: /queue/move}}},
-  {<<: *call, title: RemoveCall, allOf: [*Remove], x-since: 0.4.0,
+  {<<: *call, title: RemoveCall, allOf: [*Remove],
    properties: {call: {const: /queue/remove}}},
-  {<<: *call, title: PurgeCall, allOf: [*Keyed], x-since: 0.4.0,
+  {<<: *call, title: PurgeCall, allOf: [*Keyed],
    properties: {call: {const: /queue/purge}}},
-  {<<: *call, title: JobBatchNewCall, allOf: [*BatchCreate], x-since: 1.0.0,
+  {<<: *call, title: JobBatchNewCall, allOf: [*BatchCreate],
    properties: {call: {const: /queue/batch/new}}},
-  {<<: *call, title: JobBatchSealCall, allOf: [*Keyed], x-since: 1.0.0,
+  {<<: *call, title: JobBatchSealCall, allOf: [*Keyed],
    properties: {call: {const: /queue/batch/seal}}},
-  {<<: *call, title: JobBatchCancelCall, allOf: [*Keyed], x-since: 1.0.0,
+  {<<: *call, title: JobBatchCancelCall, allOf: [*Keyed],
    properties: {call: {const: /queue/batch/cancel}}},
-  {<<: *call, title: JobBatchDeleteCall, allOf: [*Keyed], x-since: 1.0.0,
+  {<<: *call, title: JobBatchDeleteCall, allOf: [*Keyed],
    properties: {call: {const: /queue/batch/delete}}},
   {<<: *call, title: PublishCall, allOf: [*Publish], properties: {call: {const: /events}}},
   {<<: *call, title: CheckCall, additionalProperties: false,
@@ -2523,13 +2373,10 @@ paths:
     post:
       security: [token: []]
       parameters:
-        - *Prefer
         - <<: *IdempotencyKey
-          x-since: 1.2.0
           description: Merges the pipeline. Its 1 to 256 writes are then retried together.
-        - {<<: *IdempotencySlot, x-since: 1.2.0}
+        - *IdempotencySlot
       operationId: callMany
-      x-since: 0.5.0
       tags: [transactions]
       summary: Make many calls, each of which succeeds or fails alone
       description: >-
@@ -2565,7 +2412,7 @@ paths:
                       idempotency_key: {type: string,
                                         description: The text of the header `Idempotency-Key`.}
                       slot: {type: string, description: The text of the header `Idempotency-Slot`.}
-                      withdrawn: {type: boolean, x-since: 1.2.0,
+                      withdrawn: {type: boolean,
                                   description: 'In a merged pipeline: do not make this call.'}
       responses:
         <<: *write_results
@@ -2607,10 +2454,9 @@ paths:
     get:
       security: &downloader [token: [read], queryToken: [read]]
       operationId: getBlob
-      x-since: 0.3.0
       tags: [blobs]
       summary: Download a blob, or a range of it
-      parameters: [*IfMatch, *IfNoneMatch, *Range, *IfRange, *Consistency, *Prefer]
+      parameters: [*IfMatch, *IfNoneMatch, *Range, *IfRange, *Consistency]
       responses: &download
         <<: *errors
         '200':
@@ -2630,10 +2476,9 @@ paths:
     head:
       security: *downloader
       operationId: statBlob
-      x-since: 0.3.0
       tags: [blobs]
       summary: Get the ETag, `Content-Length` and `Content-Type` of a blob
-      parameters: [*IfMatch, *IfNoneMatch, *Consistency, *Prefer]
+      parameters: [*IfMatch, *IfNoneMatch, *Consistency]
       responses:
         '200': {description: The blob exists., headers: *blob_headers}
         '304': *cached
@@ -2642,12 +2487,11 @@ paths:
     put:
       <<: *write
       operationId: putBlob
-      x-since: 0.3.0
       tags: [blobs]
       summary: Upload a blob
       description: The blob keeps the `Content-Type` of the request, up to 255 characters.
       parameters: [*IfMatch, *IfNoneMatch, *ContentDigest, *ContentMd5, *KeptDisposition,
-                   *KeptCacheControl, *Prefer]
+                   *KeptCacheControl]
       requestBody:
         description: Up to `limits.maxBlob` bytes (1 GiB by default), of any type.
         content: {application/octet-stream: {schema: *bytes}}
@@ -2658,16 +2502,14 @@ paths:
     delete:
       <<: *write
       operationId: deleteBlob
-      x-since: 0.3.0
       tags: [blobs]
       summary: Delete a blob, if it exists
-      parameters: [*IfMatch, *IfNoneMatch, *Prefer]
+      parameters: [*IfMatch, *IfNoneMatch]
       responses: {<<: *unkeyed_results, '412': *WrongTag}
   /blobs:
     get:
       <<: *list
       operationId: listBlobs
-      x-since: 0.3.0
       tags: [blobs]
       summary: List blobs in the byte order of their keys
       responses:
@@ -2688,7 +2530,7 @@ paths:
                       required: [key, bytes, content_type, index]
                       properties:
                         {key: *Key, bytes: *Count, content_type: {type: string}, index: *Index,
-                         content_disposition: &stored {type: string, x-since: 0.4.0},
+                         content_disposition: &stored {type: string},
                          cache_control: *stored}
 
   # ---- API keys and limits ---------------------------------------------------------------------
@@ -2711,14 +2553,10 @@ paths:
               properties:
                 key_name: {type: string, minLength: 1, maxLength: 128}
                 scope: *ScopeOrKeyId
-                rights: {type: array, minItems: 1, items: *Right, description: All by default.,
-                         x-since: 0.3.0}
-                prefix: {<<: *Key, description: It can use only keys and topics that begin so.,
-                         x-since: 0.3.0}
-                expires_in: {<<: *Duration, maximum: 315360000, description: Never by default.,
-                             x-since: 0.3.0}
+                rights: {type: array, minItems: 1, items: *Right, description: All by default.}
+                prefix: {<<: *Key, description: It can use only keys and topics that begin so.}
+                expires_in: {<<: *Duration, maximum: 315360000, description: Never by default.}
                 limits:
-                  x-since: 0.8.0
                   title: ScopeLimits
                   description: For a new scope. `limits.newScope` fills in those that are missing.
                   type: [object, 'null']
@@ -2732,7 +2570,6 @@ paths:
                     requests_per_second: {<<: *limit, minimum: 1}
                     subscribers: *limit
                 hash: &ApiKeyHash
-                  x-since: 0.9.0
                   type: string
                   pattern: '^[0-9a-f]{64}$'
                   description: The SHA-256 of an API key, with which it can be created again.
@@ -2756,7 +2593,6 @@ paths:
     post:
       <<: *admin
       operationId: revokeApiKey
-      x-since: 0.3.0
       tags: [keys]
       summary: End an API key, and keep its data
       requestBody:
@@ -2783,8 +2619,8 @@ paths:
               title: ApiKeyDeleteRequest
               allOf: [*ApiKeyTarget]
               properties:
-                scope: {<<: *Scope, x-since: 0.3.0}
-                data: {type: boolean, x-since: 0.3.0,
+                scope: *Scope
+                data: {type: boolean,
                        description: Also if the scope has other keys. `false` gets 400.}
       responses: {<<: *unkeyed_results, '404': *NotFound, '409': *Exists}
   /admin/api/list:
@@ -2794,14 +2630,10 @@ paths:
       tags: [keys]
       summary: List API keys, oldest first
       parameters:
-        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000},
-           x-since: 0.2.0}
-        - {name: after, in: query, description: The last `next`., schema: {type: string},
-           x-since: 0.2.0}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000}}
+        - {name: after, in: query, description: The last `next`., schema: {type: string}}
         - *Consistency
-        - *Prefer
-        - {name: hashes, in: query, description: Each key has its `hash`., schema: {type: boolean},
-           x-since: 0.9.0}
+        - {name: hashes, in: query, description: Each key has its `hash`., schema: {type: boolean}}
       responses:
         <<: *errors
         '200':
@@ -2822,26 +2654,23 @@ paths:
                       properties:
                         key_name: {type: string}
                         scope: *Scope
-                        id: {type: [string, 'null'], description: Null for a scope without keys.,
-                             x-since: 0.3.0}
-                        last_key_name: {type: string, description: Only for a scope without keys.,
-                                        x-since: 0.3.0}
+                        id: {type: [string, 'null'], description: Null for a scope without keys.}
+                        last_key_name: {type: string, description: Only for a scope without keys.}
                         alias_of: *ApiKeyId
                         hash: *ApiKeyHash
-                        rights: {type: array, items: *Right, x-since: 0.3.0}
-                        prefix: {<<: *Prefix, x-since: 0.3.0}
+                        rights: {type: array, items: *Right}
+                        prefix: *Prefix
                         created_at: &date {type: [string, 'null'], format: date-time}
-                        expires_at: {<<: *date, x-since: 0.3.0}
-                        last_used_at: {<<: *date, x-since: 0.3.0}
+                        expires_at: *date
+                        last_used_at: *date
   /token:
     post:
       security: [token: [api_key]]
       operationId: createToken
-      x-since: 0.8.0
       tags: [keys]
       summary: Sign a short-lived token that is narrower than this API key
       description: Nothing is stored. The token ends with its API key at the latest.
-      parameters: [*Consistency, *Prefer]
+      parameters: [*Consistency]
       requestBody:
         required: true
         content:
@@ -2868,11 +2697,9 @@ paths:
                   type: string
                   minLength: 1
                   maxLength: 128
-                  x-since: 0.9.0
                   description: Names the visitor in audit lines. Its tokens share their counts.
                 limits:
                   title: TokenLimits
-                  x-since: 0.9.0
                   description: What the visitor may use at each node, within the scope's limits.
                   type: object
                   minProperties: 1
@@ -2890,16 +2717,13 @@ paths:
                 title: CreatedToken
                 type: object
                 required: [token, expires_at]
-                properties: {token: {type: string}, expires_at: {type: string, format: date-time},
-                             ignored: *Ignored}
+                properties: {token: {type: string}, expires_at: {type: string, format: date-time}}
   /alias/set:
     get:
       security: &main_key [token: [main_key]]
       operationId: createAlias
-      x-since: 0.3.0
       tags: [keys]
       summary: Create another API key that equals this one, and ends with it
-      parameters: [*Prefer]
       responses:
         <<: *errors
         '200':
@@ -2918,10 +2742,9 @@ paths:
     get:
       security: *main_key
       operationId: listAliases
-      x-since: 0.3.0
       tags: [keys]
       summary: List the ids of this API key's aliases
-      parameters: [*Consistency, *Prefer]
+      parameters: [*Consistency]
       responses:
         <<: *errors
         '200':
@@ -2932,15 +2755,13 @@ paths:
                 title: Aliases
                 type: object
                 required: [aliases]
-                properties: {aliases: {type: array, items: *ApiKeyId}, ignored: *Ignored}
+                properties: {aliases: {type: array, items: *ApiKeyId}}
   /alias/delete:
     post:
       security: *main_key
       operationId: deleteAlias
-      x-since: 0.3.0
       tags: [keys]
       summary: End an alias of this API key
-      parameters: [*Prefer]
       requestBody: &alias_body
         required: true
         content:
@@ -2955,7 +2776,6 @@ paths:
     post:
       <<: *admin
       operationId: setLimits
-      x-since: 0.3.0
       tags: [keys]
       summary: Set limits of a scope
       description: A limit that is missing stays as it is, and `null` removes one.
@@ -2976,14 +2796,12 @@ paths:
     get:
       security: [token: []]
       operationId: getLimits
-      x-since: 0.3.0
       tags: [keys]
       summary: Show the limits of a scope, and its use
       description: This is the response to an API key. A short-lived token gets no use.
       parameters:
         - {name: scope, in: query, description: Needs the root token., schema: *ScopeOrKeyId}
         - *Consistency
-        - *Prefer
       responses:
         <<: *errors
         '200': &account
@@ -3014,7 +2832,6 @@ paths:
                                  rate_per_second_data_limit: *limit,
                                  rate_per_second_event_limit: *limit}
                   max_limits: *GoLimits
-                  ignored: *Ignored
         '404': *NotFound
 
   # ---- cluster ---------------------------------------------------------------------------------
@@ -3038,7 +2855,7 @@ paths:
                   cluster_id: {type: string}
                   leader: &leader {type: string, description: Empty if there is none.}
                   term: *Count
-                  level: &figure {<<: *limit, description: Null while unknown., x-since: 0.2.0}
+                  level: &figure {<<: *limit, description: Null while unknown.}
                   members:
                     type: array
                     items:
@@ -3053,7 +2870,7 @@ paths:
                         state: {type: string, enum: [leader, follower, unreachable]}
                         match_index: *Index
                         lag: *Count
-                        version: {type: [string, 'null'], x-since: 0.2.0}
+                        version: {type: [string, 'null']}
                         level: *figure
                         data_bytes: *figure
                         snapshot_age_seconds: *figure
@@ -3067,22 +2884,18 @@ paths:
                         storage_on_disk: &on_disk
                           <<: *limit
                           description: 1 if this map is on the disk, else 0. Null while unknown.
-                          x-since: 0.6.0
                         cacheq_on_disk: *on_disk
                         events_on_disk: *on_disk
                         history_seconds:
                           <<: *limit
                           description: How far back its history reaches. Null without one.
-                          x-since: 0.9.0
                         archive_age_seconds:
                           <<: *limit
                           description: How far the archive is behind, as this member last heard.
-                          x-since: 0.10.0
                   rescue:
                     title: Rescue
                     type: object
                     description: Only on a rescue node.
-                    x-since: 0.9.0
                     required: [before, date]
                     properties: {before: *Index, date: {type: string, format: date-time}}
                   node:
@@ -3142,11 +2955,10 @@ paths:
     get:
       <<: *admin
       operationId: getBackup
-      x-since: 0.2.0
       tags: [cluster]
       summary: Download the state of the whole cluster
       description: The node first makes a snapshot, which can take minutes.
-      parameters: [*Consistency, *Prefer]
+      parameters: [*Consistency]
       responses:
         <<: *errors
         '200':
@@ -3158,7 +2970,6 @@ paths:
     get:
       <<: *admin
       operationId: getLog
-      x-since: 0.10.0
       tags: [cluster]
       summary: Read committed entries of the log, for an archive
       parameters:
@@ -3171,7 +2982,6 @@ paths:
           description: The Unix time up to which the caller's archive is complete.
           schema: {type: integer, format: int64, minimum: 0, maximum: 9223372036854775807}
         - *Consistency
-        - *Prefer
       responses:
         <<: *errors
         '200':
@@ -3184,10 +2994,8 @@ paths:
     get:
       security: [token: []]
       operationId: ping
-      x-since: 0.1.0
       tags: [node]
       summary: Show the node, and what the token may do
-      parameters: [*Prefer]
       responses:
         <<: *errors
         '200':
@@ -3203,9 +3011,9 @@ paths:
                   node: *NodeId
                   leader: *leader
                   uptime: {type: string, examples: [2h3m4s]}
-                  role: {type: string, enum: [root, tenant], x-since: 0.3.0}
-                  rights: {type: string, examples: ['read,write'], x-since: 0.3.0}
-                  prefix: {<<: *Key, x-since: 0.3.0}
+                  role: {type: string, enum: [root, tenant]}
+                  rights: {type: string, examples: ['read,write']}
+                  prefix: *Key
   /healthz:
     get:
       <<: *public
@@ -3217,20 +3025,17 @@ paths:
           description: It does.
           headers: &node_headers
             <<: *read_headers
-            Insi-Node: {required: true, schema: *NodeId, x-since: 0.4.0}
-            Insi-Learner: {description: Present while the node has no vote., schema: {type: string},
-                           x-since: 0.10.0}
-            Insi-Absent: {description: Voters that it cannot reach., schema: {type: string},
-                          x-since: 0.4.0}
+            Insi-Node: {required: true, schema: *NodeId}
+            Insi-Learner: {description: Present while the node has no vote., schema: {type: string}}
+            Insi-Absent: {description: Voters that it cannot reach., schema: {type: string}}
           content:
             application/json:
               schema:
                 title: Health
                 allOf: [*Status]
                 properties:
-                  level: {<<: *Count, x-since: 0.2.0}
-                  level_known: {type: boolean, description: False while `level` is missing.,
-                                x-since: 0.4.0}
+                  level: *Count
+                  level_known: {type: boolean, description: False while `level` is missing.}
         '400': *BadRequest
   /readyz:
     get:
@@ -3240,11 +3045,9 @@ paths:
       summary: Show whether the node can serve reads and writes
       parameters:
         - *Consistency
-        - *Prefer
         - name: role
           in: query
           description: With `leader`, every other node answers 503.
-          x-since: 0.6.0
           schema: {type: string, enum: [leader]}
       responses:
         '200': {<<: *Ok, headers: *node_headers}
@@ -3256,7 +3059,6 @@ paths:
     get:
       <<: *admin
       operationId: getMetrics
-      x-since: 0.2.0
       tags: [node]
       summary: Get the node's numbers for Prometheus
       description: On `adminBinding` it needs no token.
@@ -3267,7 +3069,6 @@ paths:
     get:
       <<: *public
       operationId: getOpenApi
-      x-since: 0.4.0
       tags: [node]
       summary: Get this document
       responses:
@@ -3279,7 +3080,6 @@ paths:
     get:
       <<: *public
       operationId: getConsole
-      x-since: 0.3.0
       tags: [node]
       summary: Open the console in a browser
       responses:
@@ -3291,20 +3091,17 @@ paths:
     get:
       <<: *admin
       operationId: goJoin
-      x-since: 0.3.0
       tags: [compatibility]
       summary: Add a node, unless it is a member at this address
       parameters:
         - {name: followerId, in: query, required: true, schema: *NodeId}
         - {name: followerAddr, in: query, required: true, schema: *RaftAddress}
         - *Consistency
-        - *Prefer
       responses: *change
   /admin/metrics/ops:
     get:
       <<: *admin
       operationId: goGetRates
-      x-since: 0.3.0
       tags: [compatibility]
       summary: Show the requests per second at this node
       responses:
@@ -3323,10 +3120,9 @@ paths:
     post: &purge
       <<: *write
       operationId: goPurge
-      x-since: 0.3.0
+      parameters: []
       tags: [compatibility]
       summary: End the event subscriptions of this token at this node
-      parameters: [*Prefer]
       responses:
         <<: *post_errors
         '200':
@@ -3347,7 +3143,6 @@ paths:
     post:
       <<: *admin
       operationId: goSetLimits
-      x-since: 0.3.0
       tags: [compatibility]
       summary: Set limits of an API key's scope
       requestBody:
@@ -3364,7 +3159,6 @@ paths:
     post:
       <<: *admin
       operationId: goGetLimits
-      x-since: 0.3.0
       tags: [compatibility]
       summary: Show the limits of an API key's scope
       requestBody:
@@ -3378,7 +3172,6 @@ paths:
     post:
       <<: *admin
       operationId: goGetEntity
-      x-since: 0.3.0
       tags: [compatibility]
       summary: Show an API key with its aliases and limits
       requestBody:
@@ -3409,7 +3202,6 @@ paths:
     post:
       <<: *admin
       operationId: goGetEntityByAlias
-      x-since: 0.3.0
       tags: [compatibility]
       summary: Show the API key that has this alias
       requestBody: *alias_body
@@ -3418,7 +3210,6 @@ paths:
     post:
       <<: *admin
       operationId: goListEntities
-      x-since: 0.3.0
       tags: [compatibility]
       summary: List API keys with their aliases and limits, oldest first
       requestBody:
@@ -3439,16 +3230,15 @@ paths:
                 title: GoEntities
                 type: object
                 required: [entities]
-                properties: {entities: {type: array, items: *GoEntity}, ignored: *Ignored}
+                properties: {entities: {type: array, items: *GoEntity}}
   /blob/set:
     post:
       <<: *write
       operationId: goUploadBlob
-      x-since: 0.3.0
       tags: [compatibility]
       summary: Upload a blob in a form
       description: A digest is that of the whole form.
-      parameters: [*ContentDigest, *ContentMd5, *Prefer]
+      parameters: [*ContentDigest, *ContentMd5]
       requestBody:
         required: true
         content:
@@ -3459,16 +3249,14 @@ paths:
     get:
       security: *downloader
       operationId: goGetBlob
-      x-since: 0.3.0
       tags: [compatibility]
       summary: Download a blob, or a range of it
-      parameters: [*KeyInQuery, *IfMatch, *IfNoneMatch, *Range, *IfRange, *Consistency, *Prefer]
+      parameters: [*KeyInQuery, *IfMatch, *IfNoneMatch, *Range, *IfRange, *Consistency]
       responses: *download
   /blob/delete:
     post:
       <<: *write
       operationId: goDeleteBlob
-      x-since: 0.3.0
       tags: [compatibility]
       summary: Delete a blob, if it exists
       requestBody: *key_body
@@ -3477,7 +3265,6 @@ paths:
     get:
       <<: *read
       operationId: goListBlobs
-      x-since: 0.3.0
       tags: [compatibility]
       summary: List the keys of blobs
       description: It ignores a `*` at the end of the prefix, and a `limit` of 0.
@@ -3487,7 +3274,6 @@ paths:
         - *PageAfter
         - *PageOffset
         - *Consistency
-        - *Prefer
       responses:
         <<: *errors
         '200':

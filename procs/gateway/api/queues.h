@@ -14,12 +14,12 @@ void queues_refuse_missing(struct request *request, struct slice key);
 struct queues_state {
     uint64_t ready, leased, delayed, blocked;
     uint64_t oldest_ms, oldest_blocked_ms; /* as queue_find_oldest finds them; 0: there is none */
-    bool knows_oldest;         /* not below level 3, and not before the node knows cluster time */
-    bool knows_oldest_blocked; /* the same with level 7, if any item is blocked */
+    bool knows_oldest;                     /* not before the node knows cluster time */
+    bool knows_oldest_blocked;             /* the same, if any item is blocked */
     bool is_paused;
     uint64_t resumes_in_ms, pause_ms; /* queue_resumes_in_ms; what is left of pause_for */
 
-    const struct queue_counters *counters; /* borrowed from the queue; NULL below level 9 */
+    const struct queue_counters *counters; /* borrowed from the queue; NULL in a transaction */
     uint64_t waiting;
     uint64_t last_completed_ms; /* how long ago that was */
     bool knows_last_completed;

@@ -36,11 +36,10 @@ struct waiter {
     struct share_claim count;
     uint64_t ticket, cancel_ticket; /* 0: none; the second is also that of a carry */
     bool is_over;                   /* its wait has ended or has to end */
-    bool is_moving;                 /* it is cancelled or carried, but continues */
+    bool is_moving;                 /* it is being carried */
     bool owes_cancel;               /* its cancel was refused, and has to be repeated */
     bool is_lingering;              /* a broken session does not end it before its cancel */
-    bool gives_back;
-    struct command command; /* its key is the one below */
+    struct command command;         /* its key is the one below */
     uint8_t key[LIMIT_KEY_BYTES];
     uint8_t idempotency_hash[IDEMPOTENCY_HASH_BYTES];
     uint64_t end_ns, proposed_ns;
@@ -61,9 +60,8 @@ struct session {
     struct timer renewal_timer;
     struct timer review_timer; /* does the cancels, moves and ends that were put off */
     bool is_renewing;
-    bool is_broken;   /* the outcome of its waiters is unknown */
-    bool is_emptying; /* its waiters move to another session */
-    bool is_ending;   /* its last renewal is in flight */
+    bool is_broken; /* the outcome of its waiters is unknown */
+    bool is_ending; /* its last renewal is in flight */
 };
 
 struct blocking {
@@ -138,7 +136,7 @@ static bool session_is_light(const struct session *session)
 
 static bool session_is_on_its_way_out(const struct session *session)
 {
-    return session->is_broken || session->is_emptying || session->is_ending;
+    return session->is_broken || session->is_ending;
 }
 
 static bool session_takes_more(const struct session *session)
@@ -249,7 +247,7 @@ static unsigned blocking_find_place(const struct blocking *blocking, unsigned *u
     return used_place < BLOCKING_SESSIONS ? used_place : free_place;
 }
 
-/* Begins to carry or move the waiters of the used-up session with the fewest, unless another one is
+/* Begins to carry the waiters of the used-up session with the fewest, unless another one is
  * about to end or to take more. */
 static void blocking_relieve_one(struct blocking *blocking)
 {
@@ -266,11 +264,7 @@ static void blocking_relieve_one(struct blocking *blocking)
     }
     if (fewest == NULL)
         return;
-    const uint32_t level = blocking->wire.level(blocking->wire.arg);
-    if (level != INFLIGHT_LEVEL_UNKNOWN && level >= command_level(COMMAND_QUEUE_WAIT_CARRY))
-        fewest->carries_below = fewest->newest + 1;
-    else
-        fewest->is_emptying = true;
+    fewest->carries_below = fewest->newest + 1;
     session_review_in(fewest, 0);
 }
 
@@ -329,7 +323,7 @@ static void waiter_finish(struct waiter *waiter, const struct inflight_outcome *
     share_give_back(&waiter->count);
     if (waiter->done != NULL)
         waiter->done(waiter->arg, outcome);
-    else if (waiter->gives_back && (outcome->error == 0 || outcome->error == E_REPLAYED))
+    else if (outcome->error == 0 || outcome->error == E_REPLAYED)
         wire->unclaimed(wire->arg, &waiter->command, outcome);
     free(waiter);
 }
@@ -360,8 +354,8 @@ static int waiter_propose(struct waiter *waiter, uint64_t wait_ms)
     return 0;
 }
 
-/* Whether a waiter without an item should be repeated, because the worker dropped it or it was
- * cancelled to be moved. If the queue has too many waiters, the worker never let it wait, and
+/* Whether a waiter without an item should be repeated, because the worker dropped it.
+ * If the queue has too many waiters, the worker never let it wait, and
  * repeating it again and again would be useless. A waiter whose first result was lost has waited
  * for a lease at least. */
 static bool waiter_has_wait_left(const struct waiter *waiter, uint64_t now_ns)
@@ -405,7 +399,7 @@ static void waiter_on_cancelled(void *arg, const struct inflight_outcome *outcom
 /* A pop never lingers, because the lease of an unclaimed item is short. */
 static bool waiter_may_linger(const struct waiter *waiter)
 {
-    return waiter->command.operation == COMMAND_LOCK_ACQUIRE_IDEMPOTENT && waiter->gives_back;
+    return waiter->command.operation == COMMAND_LOCK_ACQUIRE_IDEMPOTENT;
 }
 
 /* The waiter may not have been applied yet. A cancel that comes before it in the log is valid too.
@@ -471,9 +465,7 @@ static bool waiter_propose_carry(struct waiter *waiter)
 /* For a waiter in WAITER_WAITING: lets the floor pass it, if its session needs that. */
 static void waiter_free_floor(struct waiter *waiter)
 {
-    if (waiter->session->is_emptying)
-        waiter->is_moving = waiter_propose_cancel(waiter);
-    else if (waiter->ticket < waiter->session->carries_below)
+    if (waiter->ticket < waiter->session->carries_below)
         waiter->is_moving = waiter_propose_carry(waiter);
 }
 
@@ -607,7 +599,6 @@ int blocking_begin(struct blocking *blocking, const struct blocking_params *para
                    sizeof(waiter->idempotency_hash));
     waiter->end_ns = blocking_now(blocking) + command->wait_ms * NS_PER_MS;
     waiter->origin = params->origin;
-    waiter->gives_back = params->gives_back;
     waiter->done = params->done;
     waiter->arg = params->arg;
     blocking->timeout_ms = params->timeout_ms;

@@ -13,9 +13,7 @@
  *   the floor has passed them. New waiters then use another session.
  *
  *   Carrying. Before the last session is used up, the gateway gives the waiters of one session new
- *   sequences (QUEUE_WAIT_CARRY). They keep their places in line, and the floor rises. Below the
- *   level of that command it empties the session instead: it cancels the waiters there and repeats
- *   them in another session, where they queue after the others.
+ *   sequences (QUEUE_WAIT_CARRY). They keep their places in line, and the floor rises.
  *
  *   Renewal. Every BLOCKING_RENEW_MS the gateway renews each session with waiters
  *   (QUEUE_WAIT_RENEW). So after a gateway or node has died, its waiters take items for
@@ -68,7 +66,6 @@ struct blocking_params {
     const struct command *command;
     uint64_t timeout_ms; /* how long it may take until an entry is applied */
     uint64_t origin;     /* the client's connection */
-    bool gives_back;     /* as in struct inflight_write */
     /* Called once, in the loop, but never from within blocking_begin: with the worker's final
      * result, or with an error as in inflight.h, but never with E_WAITING. */
     inflight_done_fn *done;

@@ -517,11 +517,7 @@ static bool inflight_number(struct inflight *inflight, unsigned workers, struct 
         inflight->next++;
     entry->sequence = inflight->next;
     entry->floor = inflight_floor_of(inflight, workers);
-    const uint64_t span = entry->sequence - entry->floor;
-    if (span < LIMIT_SESSION_WINDOW)
-        return true;
-    const uint32_t level = inflight->wire.level(inflight->wire.arg);
-    return level != INFLIGHT_LEVEL_UNKNOWN && span < LIMIT_SESSION_WINDOW_AT(level);
+    return entry->sequence - entry->floor < LIMIT_SESSION_WIDE_WINDOW;
 }
 
 static int inflight_take(struct inflight *inflight, const struct inflight_write *write,

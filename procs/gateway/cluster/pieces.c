@@ -300,7 +300,6 @@ struct command_upload {
     size_t len; /* total size of all commands */
     uint64_t id;
     struct command_part *opening; /* its first piece is in flight; NULL: none is */
-    bool is_whole;                /* the cluster's level has no pieces */
     bool is_committing;           /* the last entry was proposed */
 };
 
@@ -323,7 +322,7 @@ static enum upload_step command_upload_next(struct upload *super)
     const struct command_part *part = command_upload_next_part(upload);
     if (upload->opening != NULL)
         return UPLOAD_WAIT;
-    if (upload->is_whole || part == NULL)
+    if (part == NULL)
         return UPLOAD_COMMIT;
     return part->offset == 0 ? UPLOAD_OPEN : UPLOAD_PIECE;
 }
@@ -363,7 +362,7 @@ static int command_upload_commit(struct command_upload *upload)
         struct command_part *part = &upload->parts[i];
         const struct command run = {
             .operation = COMMAND_PIECE_RUN, .pieces = upload->id, .total_bytes = part->len};
-        if (part->len > 0 && !upload->is_whole) {
+        if (part->len > 0) {
             gather_buf_clear(&part->command, 0);
             CHECK(command_encode(&part->command.own, &run) == 0);
         }
@@ -373,19 +372,14 @@ static int command_upload_commit(struct command_upload *upload)
     if (error == 0)
         error = upload_propose(&upload->super, &entry);
     upload->is_committing = error == 0;
-    return error == E_TOO_LARGE ? E_UPGRADE_PENDING : error;
+    return error;
 }
 
 static int command_upload_send(struct upload *super, enum upload_step step)
 {
     struct command_upload *upload = (struct command_upload *)super;
-    if (step != UPLOAD_COMMIT) {
-        int error = command_upload_send_piece(upload, step);
-        if (error != E_UPGRADE_PENDING || step != UPLOAD_OPEN)
-            return error;
-        upload->is_whole = true;
-    }
-    return command_upload_commit(upload);
+    return step == UPLOAD_COMMIT ? command_upload_commit(upload)
+                                 : command_upload_send_piece(upload, step);
 }
 
 /* Only the first piece can be refused for lack of space (procs/worker/apply/pieces.h, rule 1). */
@@ -397,12 +391,11 @@ static int command_upload_on_outcome(struct upload *super, enum upload_step step
     if (step == UPLOAD_COMMIT) /* pieces are lost if no new one was applied for too long */
         return error == E_PIECES_LOST ? E_NO_LEADER : error;
     if (step == UPLOAD_OPEN) {
-        if (error == E_BUSY || error == E_UPGRADE_PENDING)
+        if (error == E_BUSY)
             upload->opening->offset = 0;
         upload->opening = NULL;
-        upload->is_whole = error == E_UPGRADE_PENDING;
     }
-    if (error == 0 || upload->is_whole)
+    if (error == 0)
         return 0;
     return error == E_BUSY || error == E_STORAGE_FULL || error == E_UPGRADE_PENDING ? error
                                                                                     : E_NO_LEADER;
@@ -491,7 +484,6 @@ static enum upload_step blob_upload_next(struct upload *super)
     return upload->has_more ? UPLOAD_PIECE : UPLOAD_WAIT;
 }
 
-/* A blob without stored headers keeps the commands of level 2, so it works during an upgrade. */
 static enum command_operation blob_upload_operation(const struct command *blob,
                                                     enum upload_step step)
 {

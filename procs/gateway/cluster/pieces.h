@@ -73,9 +73,6 @@ struct wait *upload_wait(struct upload *upload);
  *
  * A transaction has a command for each of its workers. Those of more than one piece travel side by
  * side, so that no worker considers its pieces abandoned. The small ones go with the last entry.
- *
- * If the cluster's level has no pieces yet (docs/internals/architecture.md), the command goes as
- * one entry, or ends with E_UPGRADE_PENDING if it is too large for one.
  */
 
 #define COMMAND_UPLOAD_FROM_BYTES (1u << 20) /* a smaller command is one entry of the log */

@@ -107,16 +107,8 @@ static const char *digests_take_headers(struct digests *digests, const h2o_req_t
             return "Content-Digest must look like sha-256=:<32 bytes in base64>:, and have one "
                    "such digest (RFC 9530)";
     }
-    return NULL;
-}
-
-const char *digests_find_unchecked(const struct digests *digests, const h2o_req_t *http,
-                                   const char **header)
-{
-    *header = "Content-Digest";
     if (http_header(http, "content-digest").data != NULL && !digests->sha256.is_announced)
         return "Content-Digest has no sha-256, and other algorithms are not checked";
-    *header = "Trailer";
     if (digests_are_in_trailer(http))
         return "a digest in a trailer is not checked; send it as a header";
     return NULL;

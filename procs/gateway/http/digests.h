@@ -10,12 +10,8 @@
 struct digests;
 
 /* Reads the headers. *out is in the request's memory, and is freed with it. Returns what is wrong,
- * or NULL. */
+ * such as a digest that cannot be checked, or NULL. */
 const char *digests_begin(h2o_req_t *http, struct digests **out);
-
-/* Returns why a digest that *header announces will not be checked, or NULL if all will. */
-const char *digests_find_unchecked(const struct digests *digests, const h2o_req_t *http,
-                                   const char **header);
 
 /* Adds the next bytes of the body. That costs nothing if the request has no digest. */
 void digests_add(struct digests *digests, struct slice bytes);

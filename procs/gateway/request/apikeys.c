@@ -99,9 +99,7 @@ static void apikeys_note_hour(struct request *request)
     const uint64_t used_ms = request->who.used_ms;
     const uint64_t hour_ms = board_date_ms(shared->board) / APIKEYS_HOUR_MS * APIKEYS_HOUR_MS;
     if (used_ms != hour_ms && used_ms != hour_ms + APIKEYS_HOUR_MS &&
-        board_has_date(shared->board) &&
-        board_level(shared->board) >= command_level(COMMAND_APIKEY_USED) &&
-        reads_leader_is_known(request_reads(shared, PROC_STORAGE)))
+        board_has_date(shared->board) && reads_leader_is_known(request_reads(shared, PROC_STORAGE)))
         apikey_uses_note(&shared->apikeys->uses, token_id_of(request->token_hash), hour_ms);
 }
 

@@ -90,7 +90,7 @@ def test_a_delta_is_an_integer(api, delta):
         ("/atomic/add", {"delta": 1}),
         ("/atomic/add", {"key": "", "delta": 1}),
         ("/atomic/new", {"key": "n", "overwrite": "true"}),
-        ("/atomic/new", {"key": "n", "overwrite": None}),
+        ("/atomic/new", {"key": "n", "overwrite": 0}),
         ("/atomic/new", {}),
         ("/atomic/delete", {"key": "a\0"}),
         ("/atomic/delete", b"no json"),

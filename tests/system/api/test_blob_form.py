@@ -14,7 +14,7 @@ from harness.raw import Raw, request
 @pytest.mark.parametrize("order", [1, -1])
 def test_the_fields_come_in_any_order(api, size, order):
     content = (b"\r\n--frontie\r\n" + os.urandom(size))[:size]
-    fields = [KEY, field("other", b"x"), field("blob", content, "Content-Type: a/b")]
+    fields = [KEY, field("blob", content, "Content-Type: a/b")]
     expect(post(api, b"".join(fields[::order]) + END), 200)
     answer = api.blob("GET", "k")
     assert (answer.body, answer.headers["content-type"]) == (content, "a/b")
@@ -32,7 +32,8 @@ def test_a_bad_form_names_its_fault_and_stores_nothing(api):
         (large + field("key", b"k" * 2000) + END, "480"),
         (field("key", b"\xff") + BLOB + END, "UTF-8"),
         (field("key", b"") + BLOB + END, "'key'"),
-        (KEY + field("file", bytes(PIECE)) + END, "besides the field 'blob'"),
+        (KEY + field("file", b"x") + END, "unknown field 'file'"),
+        (bytes(2 * PIECE) + b"\r\n" + KEY + BLOB + END, "besides the field 'blob'"),
         (b"--frontier\r\n\r\nx\r\n" + END, "has no name"),
         (field("key", b"k", "X: " + "x" * 9000) + END, "too long"),
         (KEY + field("blob", b"eA==", "Content-Transfer-Encoding: base64") + END, "Encoding"),

@@ -13,7 +13,6 @@ from harness.quotas import expect_full, limit, use
 from harness.raw import Raw, request
 from harness.wait import until
 
-STRICT = "Prefer: handling=strict"
 DISPOSITION, CACHING = 'attachment; filename="a, b.txt"', "private, max-age=60"
 STORED = {"content_disposition": DISPOSITION, "cache_control": CACHING}
 SHA_512 = f"sha-512=:{base64.b64encode(hashlib.sha512(b'abc').digest()).decode()}:"
@@ -76,16 +75,15 @@ def test_sha_256_is_found_in_any_dictionary(put):
         ['other=:AA==:;p="a, \\"b", {};q;r=1'],
     ]:
         headers = [f"Content-Digest: {line.format(digest(b'abc'))}" for line in lines]
-        expect(put(b"abc", STRICT, *headers), 200)
+        expect(put(b"abc", *headers), 200)
         assert "does not match" in expect(put(b"abd", *headers), 400).json["message"]
     unpadded = digest(b"abc").removesuffix("=:") + ":"
     expect(put(b"abc", f"Content-Digest: {unpadded}"), 200)
 
 
-def test_only_a_strict_request_is_refused_for_a_digest_that_is_ignored(put):
+def test_a_digest_that_cannot_be_checked_is_refused(put):
     for line in (f"Content-Digest: {SHA_512}", "Content-Digest:", "Trailer: X, Content-Digest"):
-        expect(put(b"other", line), 200)
-        assert "not checked" in expect(put(b"abc", line, STRICT), 400).json["message"]
+        assert "not checked" in expect(put(b"abc", line), 400).json["message"]
 
 
 def test_malformed_headers_are_refused_before_the_body(put):

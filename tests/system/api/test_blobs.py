@@ -66,7 +66,7 @@ def test_lists_and_the_calls_of_the_go_client(api, root):
     assert api.get_path("/blobs", limit=1).json == {"data": [item], "next": "a+b"}
     [last] = api.get_path("/blobs", prefix="dir/", after=keys[1]).data
     assert (last["key"], last["content_type"]) == (keys[2], 'a/b; c="d"')
-    assert api.get_path("/blob/iterate/prefix", offset=1, values="true").data == keys[1:]
+    assert api.get_path("/blob/iterate/prefix", offset=1).data == keys[1:]
     assert api.get_path("/blob/get", key=keys[1]).body == keys[1].encode()
     expect(root.blob("GET", keys[1]), 404)
     expect(api.post("/blob/delete", {"key": keys[1]}), 200)

@@ -155,8 +155,8 @@ def test_limits_count_the_decoded_bytes(api):
 def test_bad_base64_is_refused(api):
     padded_piece = "A" * 65535 + "=AAAA"
     for text in ("A", "/w", "A===", "====", "AA=A", "/w==/w==", "-_-_", "AAA\n", "AAü", 5, padded_piece):
-        body = {"key": "k", "topic": "t", "value": text, "data": text, "encoding": "base64"}
-        for path in ("/set", "/events"):
+        for path, name, value in ("/set", "key", "value"), ("/events", "topic", "data"):
+            body = {name: "k", value: text, "encoding": "base64"}
             assert "string of base64" in expect(api.post(path, body), 400).json["message"]
             calls = [{"call": "/set", "key": "k", "value": ""}, body | {"call": path}]
             assert expect(api.post("/transaction", {"do": calls}), 400).json["call"] == 1
@@ -175,8 +175,7 @@ def test_an_encoding_is_never_ignored(api):
 
 
 def test_the_owner_of_a_lock_stays_text(api):
-    expect(write(api, "/lock/acquire", owner=b"\xff"), 200)
-    assert b'"owner":"/w=="' in api.lock_get("k").body
+    assert write(api, "/lock/acquire", owner=b"\xff").json["unknown_field"] == "encoding"
 
 
 # ---- insic

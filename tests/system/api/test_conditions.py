@@ -222,30 +222,24 @@ def test_a_malformed_condition_is_refused(api, send):
 
 
 @both_ways
-def test_other_writes_refuse_conditions_but_ignore_an_index(api, send):
+def test_other_writes_refuse_conditions(api, send):
     on_locks = {"/queue/push": {"key": "k", "value": ""}, "/events": {"topic": "t", "data": 1}}
     for path, body in (OTHERS | on_locks).items():
-        for name in ["exists", "old_value"] + (path in OTHERS) * ["lock", "fence"]:
-            if name not in body and (path, name) != ("/lock/acquire", "fence"):
+        for name in ["exists", "old_value"] + (path in OTHERS) * ["lock"]:
+            if name not in body:
                 message = expect(send(api, path, body | {name: "x"}), 400).json["message"]
                 assert f"'{name}'" in message and "/check" in message
-        assert send(api, path, body | {"index": 1}).status in (200, 404, 409), path
+        expect(send(api, path, body | {"index": 1}), 400)
     for name in ("exists", "old_value", "index", "lock", "fence"):
         items = [{"key": "b", "value": "", name: 1}]
         assert f"'{name}'" in expect(send(api, "/batchset", {"items": items}), 400).json["message"]
-
-
-def test_a_lock_can_be_acquired_again_with_its_last_answer(api):
-    held = expect(api.acquire("l"), 200).json
-    expect(api.post("/lock/release", held), 200)
-    expect(api.post("/lock/acquire", held), 200)
 
 
 def test_conditions_in_other_places_are_refused(api):
     api.set("k", "3")
     api.blob("PUT", "k", b"3")
     do = {"do": [{"call": "/delete", "key": "k"}]}
-    for name in ("if", "check", "compare", "exists", "old_value", "lock"):
+    for name in ("exists", "old_value", "lock"):
         assert "/check" in expect(api.post("/transaction", do | {name: []}), 400).json["message"]
     for path, body in [
         ("/transaction", do),

@@ -7,7 +7,7 @@ import pytest
 
 from harness import metrics, quotas
 from harness.client import expect, results_of
-from harness.idempotency import BUMP, NAME, WRITES, calls, first_time, send
+from harness.idempotency import BUMP, WRITES, calls, first_time, send
 from harness.merged import attempt, call, indexes, merge, sets, withdrawn
 from harness.subscriber import Stream
 from harness.wait import until
@@ -222,14 +222,6 @@ def test_each_call_counts_for_the_rate_limit(shared, tenant):
 
     assert until(result, "one call passes the limit", pause=0.1)[0].json == made[0]
     assert tenant.owner.get("n").data == str(len(made))
-
-
-def test_a_retry_that_refuses_a_call_which_was_made_leaves_it_in_doubt(api):
-    writes = [call("/set", key="a", value="1", colour="red"), *sets("b")]
-    assert errors(merge(api, writes)) == [None, None]
-    headers = {"Idempotency-Key": f"{NAME} 1", "Idempotency-Slot": f"{NAME}:1"}
-    strict = api.call("POST", "/pipeline", {"do": writes}, headers | {"Prefer": "handling=strict"})
-    assert errors(results_of(strict)) == [UNKNOWN, None]
 
 
 # ---- beside other features

@@ -43,7 +43,7 @@ def operations(shared, document):
 
 
 def parameters(operation, place):
-    return {one["name"] for one in operation["parameters"] if one["in"] == place}
+    return {one["name"] for one in operation.get("parameters", []) if one["in"] == place}
 
 
 def body(operation):
@@ -199,13 +199,6 @@ def test_the_result_of_a_call_has_the_fields_of_its_response(operations, documen
         assert not row.is_call or openapi.fields(success(operations[call])) <= result, call
 
 
-def test_each_call_on_data_may_list_ignored_fields(operations):
-    for call, row in ROWS.items():
-        if row.right.startswith("MAY_") and row.kind in ("READ", "WRITE"):
-            fields = openapi.fields(success(operations[call]))
-            assert not fields or "ignored" in fields, call
-
-
 def test_no_schema_has_a_name_that_generators_need(operations, document):
     schemas = set(document["components"]["schemas"])
     calls = [one["operationId"][0].upper() + one["operationId"][1:] for one in operations.values()]
@@ -234,7 +227,7 @@ def test_each_call_has_the_parameters_of_its_row(operations):
     for call, row in ROWS.items():
         taken = set()
         if row.kind in ("READ", "SUBSCRIBE"):
-            taken = row.names("parameters") | {"consistency"}
+            taken = {"consistency"}
             taken |= row.names("other_names") if row.method == "GET" else set()
         assert parameters(operations[call], "query") == taken, call
 
@@ -243,9 +236,8 @@ def test_each_write_has_the_headers_of_its_row(operations):
     for call, row in ROWS.items():
         headers = parameters(operations[call], "header")
         if row.kind in ("READ", "SUBSCRIBE"):
-            assert "Prefer" in headers, call
             continue
-        taken = {"Prefer"}
+        taken = set()
         is_of_data = row.kind == "WRITE" and row.right.startswith(("MAY_", "BY_CALL"))
         is_plain = not row.has("KEY_IN_PATH") and not row.has("STREAMS_BODY")
         if (is_of_data and is_plain) or row.has("HAS_INNER"):
@@ -369,26 +361,6 @@ def test_it_has_the_fields_parameters_and_errors_that_the_reference_shows(operat
 # ---- insic's lists of fields
 
 
-def test_insic_knows_the_level_of_each_field_of_a_transaction(operations, document):
-    levels = dict(re.findall(r"(?m)^([\d.]+) +(\d+) ", (SOURCE / "RELEASES").read_text()))
-    constants = dict(re.findall(r"#define (\w+) (\d+)", (SOURCE / "base/version.h").read_text()))
-    levels.setdefault(document["info"]["version"], constants["INSI_LEVEL"])
-    source = (SOURCE / "insic/commands/transaction.c").read_text()
-    rows = re.findall(r'\{"(/[\w/]+)", "(\w+)", (\w+_LEVEL)', source)
-    hints = {"consumer", "evict", "follow_up"}  # an older cluster may ignore these
-    hints |= {"max_length", "expire_after", "no_dead"}  # insic of 1.0.0 only warns of these
-    wanted = {}
-    for path in openapi.transaction_calls(document):
-        operation = operations.get(("POST", path), {})
-        for name in openapi.fields(body(operation)) - hints:
-            parts = [*openapi.parts(openapi.field(body(operation), name))]
-            parts += [operation] if name == "key" else []  # it stands for a new call
-            level = max(int(levels[part.get("x-since", "0.1.0")]) for part in parts)
-            if level >= int(constants["JOBS_FIELDS_LEVEL"]):
-                wanted[path, name] = level
-    assert {(path, name): int(constants[level]) for path, name, level in rows} == wanted
-
-
 def test_insic_copies_each_setting_of_a_queue(operations):
     (listed,) = openapi.field(success(operations["GET", "/queue/list"]), "data")["anyOf"]
     shown = openapi.fields(listed["items"])
@@ -430,19 +402,15 @@ def names_in(value, release):
 
 
 @pytest.mark.slow
-def test_x_since_agrees_with_each_release(operations, document):
-    releases = dict(re.findall(r"(?m)^([\d.]+) +\d+ +(\w+)$", (SOURCE / "RELEASES").read_text()))
-    named = set(re.findall(r'"x-since": "(.*?)"', json.dumps(document)))
-    assert named <= {*releases, document["info"]["version"]}
-    if not shutil.which("git") or git("rev-parse", "--is-shallow-repository") != "false\n":
+def test_x_since_marks_what_the_last_release_lacks(operations, document):
+    release, _, commit = (SOURCE / "RELEASES").read_text().splitlines()[-1].split()
+    source = git("show", f"{commit}:{SOURCE_FILE}") if shutil.which("git") else ""
+    if not source:
         pytest.skip("needs the history of the repository")
-    for release, commit in releases.items():
-        paths = git("grep", "-h", '"/', commit, "--", "procs/gateway/*.c")
-        source = git("show", f"{commit}:{SOURCE_FILE}")  # 0.4.0 is the first that has it
-        earlier = openapi.operations(yaml.load(source, yaml.CSafeLoader)) if source else {}
-        for (method, path), operation in operations.items():
-            is_old = version_of(operation["x-since"]) <= version_of(release)
-            assert is_old == (f'"{path.removesuffix("{key}")}"' in paths), (release, path)
-            if earlier and is_old:
-                names = names_in(earlier[method, path], release)
-                assert names_in(operation, release) == names, (release, path)
+    earlier = openapi.operations(yaml.load(source, yaml.CSafeLoader))
+    for call, operation in operations.items():
+        known = names_in(earlier.get(call), release)
+        assert names_in(operation, release) <= known, call
+        assert (call in earlier) == (
+            version_of(operation.get("x-since", release)) <= version_of(release)
+        )

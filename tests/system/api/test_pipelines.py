@@ -79,7 +79,7 @@ def test_a_retry_may_travel_alone_or_in_a_pipeline(api, has_slot):
 
 
 def test_a_body_is_hashed_with_its_own_bytes(api):
-    body = b'{ "key" :\t"\\u006e",\n"value": 1 , "x": [ 1.50, { } ] }'
+    body = b'{ "key" :\t"\\u006e",\n"value": 1 , "exact": false }'
     item = b'{"body" : %s , "call":"/bump", "idempotency_key":"k"}'
     first = first_time(api.post("/bump", body, "k"))
     answer = api.post(

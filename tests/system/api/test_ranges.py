@@ -10,7 +10,7 @@ import pytest
 
 from fake_server import DROP, FakeServer, answer, refusal
 from harness import quotas
-from harness.calls import KINDS, STRICT, each_kind, fill
+from harness.calls import KINDS, each_kind, fill
 from harness.client import expect
 from harness.wait import until
 
@@ -91,16 +91,14 @@ def test_details(api):
         assert 0 < item.pop("ttl") <= 901 and item == {"key": "k", "bytes": 3} | more
 
 
-def test_bad_parameters_are_refused_and_other_lists_ignore_the_new_ones(api):
+def test_bad_parameters_are_refused_and_other_lists_have_no_ranges(api):
     for wrong in {"reverse": "1"}, {"details": "yes"}, {"limit": 10001}:
         expect(api.iterate(**wrong), 400, "BAD_REQUEST")
     for name in "from", "to":
         expect(api.iterate(**{name: "k" * 481}), 400, "KEY_TOO_LONG")
-    expect(api.iterate(t="k", revers="true"), 200)
     for path in "/queue/list", "/blobs", "/lock/list":
-        expect(api.get_path(path, reverse="1"), 200)
         expect(api.get_path(path, limit=1001), 400, "BAD_REQUEST")
-        expect(api.call("GET", path + "?reverse=true", None, STRICT), 400, "BAD_REQUEST")
+        expect(api.call("GET", path + "?reverse=true"), 400, "BAD_REQUEST")
 
 
 def test_a_large_limit(api):
@@ -150,7 +148,7 @@ def test_items_are_the_answers_of_single_reads(tenant, of):
     singles = [reader.get_path(KINDS[of][0] + "/get", key=key) for key in keys]
     expected = [without_ttl(one.json if one.status == 200 else None) for one in singles]
     for path in "/batchget", "/batchget?consistency=stale":
-        items = expect(reader.call("POST", path, {"keys": keys, "of": of}, STRICT), 200).data
+        items = expect(reader.call("POST", path, {"keys": keys, "of": of}), 200).data
         assert [without_ttl(item) for item in items] == expected
 
 
@@ -161,7 +159,7 @@ def test_bad_batches_are_refused(api):
     expect(batchget(api, ["k" * 481]), 400, "KEY_TOO_LONG")
     expect(batchget(api, ["k"] * 1001), 400, "BATCH_TOO_LARGE")
     expect(api.post("/batchget?consistency=any", {"keys": ["k"]}), 400, "BAD_REQUEST")
-    expect(api.call("POST", "/batchget?of=cache", {"keys": ["k"]}, STRICT), 400, "BAD_REQUEST")
+    expect(api.call("POST", "/batchget?of=cache", {"keys": ["k"]}), 400, "BAD_REQUEST")
     expect(api.post("/transaction", {"do": [{"call": "/batchget", "keys": ["k"]}]}), 400)
 
 

@@ -16,7 +16,6 @@ from harness.settings import PATIENT
 
 NOISE = random.Random(1).randbytes(4 << 20)
 VALUES = [b"", '<html>"ü"\n'.encode(), NOISE[:50_000], NOISE[: (1 << 20) + 1], NOISE]
-STRICT = {"Prefer": "handling=strict"}
 each_store = pytest.mark.parametrize("store", ["", "/cache"])
 
 
@@ -26,7 +25,7 @@ def write(client: Client, store: str, value: bytes, **fields: object) -> int:
 
 
 def read(client: Client, store: str, method: str = "GET") -> Answer:
-    answer = expect(client.call(method, f"{store}/get?key=k&raw=true", None, STRICT), 200)
+    answer = expect(client.call(method, f"{store}/get?key=k&raw=true"), 200)
     assert answer.headers["Content-Type"] == "application/octet-stream"
     assert answer.headers["X-Content-Type-Options"] == "nosniff"
     return answer
@@ -62,18 +61,17 @@ def test_a_missing_key_gets_json_or_is_waited_for(api: Client, shared, store: st
 
 
 @each_store
-def test_only_a_strict_request_is_refused_where_raw_has_no_effect(api: Client, store: str) -> None:
+def test_raw_is_true_or_false_and_a_pipeline_returns_json(api: Client, store: str) -> None:
     write(api, store, b"v")
     path = f"{store}/get"
     for call in (
         ("GET", f"{path}?key=k&raw=1", None),
-        ("POST", "/pipeline", {"do": [{"call": f"{path}?key=k&raw=true"}]}),
         ("POST", "/transaction", {"do": [{"call": path, "key": "k", "raw": True}]}),
     ):
-        assert b'"data":"v"' in expect(api.call(*call), 200).body
-        refusal = api.call(*call, STRICT).body
+        refusal = api.call(*call).body
         assert b"BAD_REQUEST" in refusal and b"'raw'" in refusal
-    assert api.call("GET", f"{path}?key=k&raw=false", None, STRICT).data == "v"
+    assert api.call("GET", f"{path}?key=k&raw=false").data == "v"
+    assert b'"data":"v"' in api.post("/pipeline", {"do": [{"call": f"{path}?key=k&raw=true"}]}).body
 
 
 @pytest.mark.extra

@@ -247,8 +247,8 @@ USUAL = {  # with the default limits
         lambda: body(items=[{"key": k, "value": "\n" * 700} for k in long_keys()]),
     ),
     "many names": (
-        "/set",
-        lambda: body(key="k", value="v", other={str(n): n for n in range(5000)}),
+        "/events",
+        lambda: body(topic="t", data={str(n): n for n in range(5000)}),
     ),
     "an event of small parts": ("/events", lambda: body(topic="t", data=[1] * 330_000)),
     "batchdelete": ("/batchdelete", lambda: body(keys=long_keys())),

@@ -275,7 +275,6 @@ def test_append_refuses_a_time_to_live_that_it_would_ignore(api, name):
     answer = expect(api.post("/append", {"key": "k", "value": "v", name: 60}), 400, "BAD_REQUEST")
     assert f"'{name}'" in answer.json["message"]
     expect(api.get("k"), 404)
-    expect(api.post("/append", {"key": "k", "value": "v", "ttls": 60, "e": {"ttl": 60}}), 200)
 
 
 def test_an_appended_value_is_no_larger_than_others(api):

@@ -110,7 +110,7 @@ def test_a_get_waits_for_a_cache_entry(shared, api):
         {"call": "/cache/delete", "key": "k"},
     ]
     with Raw(shared.http_port) as poll:
-        poll.send(request("GET", "/cache/get?key=k&wait=600", api.token))
+        poll.send(request("GET", "/cache/get?key=k&wait=60", api.token))
         begin = time.monotonic()
         expect(api.cache_get("k", wait=0.1), 404, "NOT_FOUND")
         assert time.monotonic() - begin >= 0.1
@@ -118,18 +118,14 @@ def test_a_get_waits_for_a_cache_entry(shared, api):
         expect(api.set("k", "a value"), 200)
         expect(api.cache_set("k", "an entry"), 200)
         assert expect(poll.answer(), 200).data == "an entry"
-    assert expect(api.cache_get("k", wait=60, after="ignored"), 200).data == "an entry"
+    assert expect(api.cache_get("k", wait=60), 200).data == "an entry"
 
 
-@pytest.mark.parametrize("headers", [{}, {"Prefer": "handling=strict"}], ids=["plain", "strict"])
-def test_only_a_strict_cache_get_refuses_its_wait(api, headers):
-    expect(api.cache_set("k", "1"), 200)
-    found, missing = (400, 400) if headers else (200, 404)
-    expect(api.call("GET", "/cache/get?key=k&wait=61", None, headers), found)
-    for wait in "", "-1", "true":
-        expect(api.call("GET", f"/cache/get?key=none&wait={wait}", None, headers), missing)
+def test_a_cache_get_refuses_a_wait_that_it_cannot_keep(api):
+    for wait in 61, "", "-1", "true":
+        expect(api.call("GET", f"/cache/get?key=k&wait={wait}"), 400)
     for wait in 1, None, "x":
         body = {"do": [{"call": "/cache/get", "key": "k", "wait": wait}]}
-        expect(api.call("POST", "/transaction", body, headers), found)
+        expect(api.post("/transaction", body), 400)
     body = {"do": [{"call": "/cache/get?key=none&wait=60"}]}
-    assert api.call("POST", "/pipeline", body, headers).json["results"][0]["status"] == missing
+    assert api.post("/pipeline", body).json["results"][0]["status"] == 400

@@ -1,6 +1,5 @@
 """The calls of a batch of jobs."""
 
-from .calls import STRICT
 from .client import expect
 from .wait import until
 
@@ -11,7 +10,7 @@ def step(verb, key, **fields):
 
 
 def call(client, *calls):
-    return client.call("POST", "/transaction", {"do": calls}, STRICT)
+    return client.call("POST", "/transaction", {"do": calls})
 
 
 def write(client, verb, key, **fields):

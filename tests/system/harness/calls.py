@@ -4,7 +4,6 @@ import pytest
 
 from .client import NO_JOB, expect
 
-STRICT = {"Prefer": "handling=strict"}
 # Writes that take conditions on their key, and their fields besides the key.
 ON_KEYS = {
     "/set": {"value": "9"},
@@ -80,8 +79,3 @@ def in_transaction(client, path, body):
 
 
 both_ways = pytest.mark.parametrize("send", [alone, in_transaction])
-
-
-def ignored(result):
-    """The sorted names of the fields that a call has continued without."""
-    return sorted(entry["field"] for entry in result.get("ignored", []))

@@ -7,7 +7,6 @@ from contextlib import closing
 import pytest
 
 from harness.batches import begin, call, failures, final_job, progress, push_parts, step, write
-from harness.calls import STRICT
 from harness.client import expect
 from harness.quotas import fill_queue, limit, use
 from harness.wait import until
@@ -163,7 +162,7 @@ def test_the_open_parts_come_in_pages_while_others_end(api):
         *[("seal_after", "batch/new", {"key": "c", "then": "r", "seal_after": wrong})
           for wrong in (0, "5", 31 * 86400)],
         ("sealafter", "batch/new", {"key": "c", "then": "r", "sealafter": 5}),
-        ("key", "batch/seal", {"batch": "b"}),
+        ("key", "batch/seal", {}),
         ("jobs", "batch/cancel", {"key": "b", "jobs": ["j1"]}),
         ("dry_run", "batch/delete", {"key": "b", "dry_run": True}),
         ("unique", "push", {"key": "q", "value": "v", "batch": "b", "unique": "u"}),
@@ -178,11 +177,9 @@ def test_bad_input_names_its_field_and_changes_nothing(api, field, path, body):
 
 
 @pytest.mark.parametrize("wrong", [7, "", "b" * 481, "b\0", ["b"]])
-def test_a_batch_that_is_no_name_fails_only_a_strict_push(api, wrong):
+def test_a_batch_that_is_no_name_is_refused(api, wrong):
     body = {"key": "q", "value": "v", "batch": wrong}
-    assert "'batch'" in expect(api.call("POST", "/queue/push", body, STRICT), 400).json["message"]
-    expect(api.post("/queue/push", body), 200)
-    assert progress(api, "b")[2] == 0
+    assert "'batch'" in expect(api.call("POST", "/queue/push", body), 400).json["message"]
 
 
 def test_a_key_with_a_prefix_reaches_nothing_outside_it(node):

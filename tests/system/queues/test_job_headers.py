@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from harness.calls import STRICT, both_ways
+from harness.calls import both_ways
 from harness.client import expect
 from harness.maps import wait_for_pops
 from harness.nemesis import wipe
@@ -49,10 +49,6 @@ def listed(client, key="q", **query):
     return [item.get("headers") for item in client.all_items(key, **query)]
 
 
-def strictly(client, path, body):
-    return client.call("POST", path, body, STRICT)
-
-
 @both_ways
 @pytest.mark.parametrize("headers", [ODD, FULL, ESCAPED, {"é" * 64: ""}], ids=range(4))
 def test_headers_come_wherever_the_value_does(jobs, send, headers):
@@ -73,7 +69,7 @@ def test_headers_come_wherever_the_value_does(jobs, send, headers):
 def test_a_job_without_headers_has_no_field_and_costs_nothing_more(jobs, nothing):
     costs = [use(jobs, "queue_bytes")]
     for fields in {}, {"headers": nothing}:
-        expect(strictly(jobs, "/queue/push", {"key": "q", "value": "v"} | fields), 200)
+        expect(jobs.post("/queue/push", {"key": "q", "value": "v"} | fields), 200)
         costs.append(use(jobs, "queue_bytes"))
     assert costs[2] - costs[1] == costs[1] - costs[0]
     shown = [jobs.queue_peek("q").json, *jobs.all_items("q"), *jobs.pop("q", count=2).json["items"]]
@@ -84,17 +80,15 @@ def test_a_job_without_headers_has_no_field_and_costs_nothing_more(jobs, nothing
     ("path", "body"),
     [("/queue/push", {"key": "q", "value": "v"}), ("/events", {"topic": "t", "data": 1})],
 )
-def test_wrong_headers_are_refused_if_strict_and_otherwise_left_out(jobs, shared, path, body):
+def test_wrong_headers_are_refused(jobs, path, body):
     for headers, message in WRONG:
         wrong = body | {"headers": headers}
-        assert message in expect(strictly(jobs, path, wrong), 400, "BAD_REQUEST").json["message"]
+        assert message in expect(jobs.post(path, wrong), 400, "BAD_REQUEST").json["message"]
         together = {"do": [{"call": path} | body, {"call": path} | wrong]}
-        assert expect(strictly(jobs, "/transaction", together), 400).json["call"] == 1
-        piped = strictly(jobs, "/pipeline", {"do": [{"call": path, "body": wrong}]})
+        assert expect(jobs.post("/transaction", together), 400).json["call"] == 1
+        piped = jobs.post("/pipeline", {"do": [{"call": path, "body": wrong}]})
         assert piped.json["results"][0]["status"] == 400
-        expect(jobs.post(path, wrong), 200)
-    assert listed(jobs) == [None] * len(WRONG)
-    shared.log.wait_for("headers_ignored")
+    assert listed(jobs) == []
 
 
 @pytest.mark.expiry

@@ -3,6 +3,7 @@
 import signal
 import socket
 import time
+from contextlib import closing
 from unittest.mock import ANY
 
 import pytest
@@ -342,3 +343,19 @@ def test_a_nack_that_does_not_count_gives_the_attempt_back_once(shared, api, ins
     assert insic(*server, "queue", "nack", "q", api.pop("q").json["id"], "--uncounted").status == 0
     expect(api.nack("q", api.pop("q").json["id"], counts=True), 200)
     assert api.pop("dead").json["value"] == "job"
+
+
+def test_the_largest_pop_returns_its_items(make_cluster):
+    limits = {"maxBody": "64MiB", "maxValue": "64MiB", "requestTimeout": "60s"}
+    cluster = make_cluster(limits=limits).start()
+    sizes = [(4 << 20) - 100, (64 << 20) - 30]
+    with closing(cluster.nodes[0].client(cluster.create_key("large"), timeout=90)) as client:
+        expect(client.queue_new("q"), 200)
+        for size in sizes:
+            expect(client.push("q", "x" * size), 200)
+        for replayed in None, "true":
+            answer = expect(
+                client.post("/queue/pop", {"key": "q", "count": 2, "lease": 600}, "k"), 200
+            )
+            assert [len(item["value"]) for item in answer.json["items"]] == sizes
+            assert answer.headers["Idempotency-Replayed"] == replayed

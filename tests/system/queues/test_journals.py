@@ -9,7 +9,7 @@ import pytest
 from harness import restoring
 from harness.archives import Archive
 from harness.batches import begin
-from harness.calls import STRICT, both_ways
+from harness.calls import both_ways
 from harness.client import NO_JOB, expect
 from harness.journals import postpone, shown, signal, step
 from harness.maps import wait_for_pops
@@ -277,8 +277,8 @@ def test_only_a_key_that_may_write_to_the_queue_changes_its_journals(tenant):
     expect(signal(tenant.key(prefix="a/"), NO_JOB, key="a/leaks"), 403)
 
     event = {"topic": "a/t", "data": {"journal": [STEP]}, "journal": [STEP]}
-    expect_refusal(browser.call("POST", "/events", event, STRICT), "'journal'")
-    expect(browser.post("/events", event), 200)
+    expect_refusal(browser.call("POST", "/events", event), "'journal'")
+    expect(browser.post("/events", {"topic": "a/t", "data": event["data"]}), 200)
     assert "journal" not in take(owner, "a/q") and "journal" not in shown(owner, job, "a/q")
 
 

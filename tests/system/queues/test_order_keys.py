@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from harness.calls import STRICT, both_ways
+from harness.calls import both_ways
 from harness.client import Answer, Client, expect
 from harness.cluster import Cluster
 from harness.maps import wait_for_pops
@@ -121,7 +121,12 @@ def test_a_group_is_ordered_by_topic(jobs: Client) -> None:
 @both_ways
 def test_settings_stay_until_they_are_named(jobs: Client, send: Send) -> None:
     call(send, jobs, "new", max_leased=2, order_by_topic=True)
-    for fields in ({}, {"lease": 5}, {"paused": True}, {"max_leased": None, "order_by_topic": ""}):
+    for fields in (
+        {},
+        {"lease": 5},
+        {"paused": True},
+        {"max_leased": None, "order_by_topic": None},
+    ):
         call(send, jobs, "new", **fields)
         assert settings(jobs) == (2, True)
     call(send, jobs, "new", max_leased=0)
@@ -158,7 +163,7 @@ def test_a_free_place_goes_to_a_waiter(shared_cluster: Cluster, jobs: Client) ->
 def test_a_refusal_names_the_field(jobs: Client, name: str, field: str, wrong: list) -> None:
     for value in wrong:
         body = {"key": "q", field: value} | ({"value": ""} if name == "push" else {})
-        answer = expect(jobs.call("POST", f"/queue/{name}", body, STRICT), 400, "BAD_REQUEST")
+        answer = expect(jobs.call("POST", f"/queue/{name}", body), 400, "BAD_REQUEST")
         assert answer.json["message"].startswith(f"'{field}' must")
 
 

@@ -5,7 +5,7 @@ from unittest.mock import ANY
 import pytest
 
 from harness import metrics, quotas
-from harness.calls import STRICT, both_ways
+from harness.calls import both_ways
 from harness.client import expect
 from harness.maps import wait_for_pops
 from harness.queues import Popper, lengths
@@ -217,7 +217,7 @@ def test_bad_fields_are_refused(jobs, send):
     ]:
         refusal = expect(send(jobs, f"/queue/{path}", body), 400, "BAD_REQUEST")
         assert f"'{word}'" in refusal.json["message"]
-    expect(jobs.call("POST", "/queue/push", item | {"unique": ""}, STRICT), 400, "BAD_REQUEST")
+    expect(jobs.call("POST", "/queue/push", item | {"unique": ""}), 400, "BAD_REQUEST")
     assert lengths(jobs) == (0, 0, 0)
-    result(jobs.call("POST", "/queue/push", item | {"priority": 1, "unique": "a"}, STRICT))
-    expect(jobs.call("POST", "/queue/nack", lease | {"dead": True}, STRICT), 409, "LEASE_LOST")
+    result(jobs.call("POST", "/queue/push", item | {"priority": 1, "unique": "a"}))
+    expect(jobs.call("POST", "/queue/nack", lease | {"dead": True}), 409, "LEASE_LOST")

@@ -5,7 +5,6 @@ from contextlib import closing
 
 import pytest
 
-from harness.calls import STRICT
 from harness.client import expect
 from harness.queues import Popper
 from harness.restoring import back_up, restore
@@ -35,24 +34,23 @@ def test_only_new_jobs_count_as_pushed(api):
 
 def test_a_removal_counts_only_if_it_says_so(api):
     expect(api.queue_new("q"), 200)
-    for completed in False, "yes", True:
+    for completed in False, None, True:
         body = {"key": "q", "jobs": [api.push("q", "v").json["job"]], "completed": completed}
         assert expect(api.post("/queue/remove", body), 200).json["removed"] == 1
         assert counts(api)[1] == (completed is True)
-        expect(api.call("POST", "/queue/remove", body, STRICT), 400 if completed == "yes" else 200)
+        expect(api.post("/queue/remove", body | {"completed": "yes"}), 400)
     assert counts(api) == (3, 1, 0)
 
 
 @pytest.mark.parametrize("wrong", [-1, "5", True, [], 400 * 86400 + 1])
-def test_a_wrong_expiry_delay_fails_only_a_strict_push(api, wrong):
+def test_a_wrong_expiry_delay_is_refused(api, wrong):
     expect(api.queue_new("q"), 200)
     body = {"key": "q", "value": "v", "expiry_delay": wrong}
-    refusal = expect(api.call("POST", "/queue/push", body, STRICT), 400)
+    refusal = expect(api.call("POST", "/queue/push", body), 400)
     assert "'expiry_delay'" in refusal.json["message"]
-    expect(api.post("/queue/push", body), 200)
     expect(api.push("q", "v", expiry_delay=600.5), 200)
-    ignored, kept = api.all_items("q")
-    assert "expiry_delay" not in ignored and 500 < kept["expiry_delay"] < 601
+    (kept,) = api.all_items("q")
+    assert 500 < kept["expiry_delay"] < 601
 
 
 def test_all_nodes_show_the_same_counters(make_cluster, tmp_path):

@@ -5,7 +5,6 @@ from contextlib import closing
 
 import pytest
 
-from harness.calls import STRICT
 from harness.client import expect
 from harness.queues import Popper
 from harness.wait import until
@@ -75,16 +74,14 @@ def test_pause_for_ends_by_itself_or_with_a_resume(api):
         ("rate_per", {"rate_limit": 3}),
         ("rate_limit", {"rate_per": 3}),
         *[("rate_limit", {"rate_limit": n, "rate_per": 1}) for n in (-1, 1.5, "3", 10**9 + 1)],
-        *[("rate_per", {"rate_limit": 3, "rate_per": s}) for s in (0, 0.0009, "1", 31 * DAY + 1)],
+        *[("rate_per", {"rate_limit": 3, "rate_per": s}) for s in (0, -1, "1", 31 * DAY + 1)],
         *[("pause_for", {"pause_for": s}) for s in (-1, True, 31 * DAY + 1)],
     ],
 )
-def test_a_wrong_setting_fails_only_a_strict_request(api, field, settings):
+def test_a_wrong_setting_is_refused(api, field, settings):
     body = {"key": "q"} | settings
-    assert f"'{field}'" in expect(api.call("POST", "/queue/new", body, STRICT), 400).json["message"]
+    assert f"'{field}'" in expect(api.call("POST", "/queue/new", body), 400).json["message"]
     expect(api.queue_length("q"), 404)
-    expect(api.post("/queue/new", body), 200)
-    assert not {"rate_limit", "pause_for"} & states(api)[1].keys()
 
 
 def test_the_metrics_show_whether_jobs_wait_for_the_limit_or_for_consumers(node):

@@ -5,7 +5,6 @@ from contextlib import closing
 
 import pytest
 
-from harness.calls import STRICT
 from harness.client import expect
 from harness.quotas import fill_queue, limit, use
 from harness.runs import drain, kept_bytes, page, push_all, runs, story
@@ -128,7 +127,7 @@ def test_only_0_or_a_delete_ends_the_runs(api):
 def test_the_setting_works_in_a_transaction_and_a_pipeline(api):
     new = {"call": "/queue/new", "key": "new", "keep_runs": 90.5}
     push, pop = {"call": "/queue/push", "key": "new", "value": "v"}, {"call": "/queue/pop"}
-    expect(api.call("POST", "/transaction", {"do": [new, push, pop | {"key": "new"}]}, STRICT), 200)
+    expect(api.call("POST", "/transaction", {"do": [new, push, pop | {"key": "new"}]}), 200)
     refusal = expect(api.post("/transaction", {"do": [push, new | {"keep_runs": "1d"}]}), 400)
     assert "'keep_runs'" in refusal.json["message"] and setting(api, "new") == 90.5
     calls = [
@@ -143,7 +142,7 @@ def test_the_setting_works_in_a_transaction_and_a_pipeline(api):
 
 
 @pytest.mark.parametrize("value", [-1, 31 * DAY + 1, "60", "", True, False, [], {}])
-def test_a_bad_setting_is_refused_even_if_the_request_is_not_strict(api, value):
+def test_a_bad_setting_is_refused(api, value):
     for key in "q", "new":
         assert "'keep_runs'" in expect(api.queue_new(key, keep_runs=value), 400).json["message"]
     assert setting(api) == DAY

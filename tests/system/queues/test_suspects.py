@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from harness import timing
-from harness.calls import STRICT, both_ways
+from harness.calls import both_ways
 from harness.client import expect
 from harness.wait import until
 
@@ -142,23 +142,10 @@ def test_bad_fields_are_named(jobs, send, name, fields):
 
 
 @both_ways
-def test_a_bad_consumer_is_ignored_unless_the_request_is_strict(shared, jobs, send):
+def test_a_bad_consumer_is_refused(jobs, send):
     for wrong in ("c" * 129, 7, ["c"]):
-        body = {"key": "q", "consumer": wrong}
-        expect(jobs.push("q", "job"), 200)
-        refusal = expect(jobs.call("POST", "/queue/pop", body, STRICT), 400)
+        refusal = expect(send(jobs, "/queue/pop", {"key": "q", "consumer": wrong}), 400)
         assert "consumer" in refusal.json["message"]
-        expect(send(jobs, "/queue/pop", body), 200)
-    assert [one.get("consumer") for one in jobs.all_items("q", state="leased")] == [None] * 3
-    shared.log.wait_for("consumer_ignored")
-
-
-def test_unset_fields_are_ignored_unless_the_request_is_strict(jobs):
-    for body in ({"key": "q", "consumer": ""}, {"key": "q", "order_key": ""}):
-        expect(jobs.post("/queue/pop", body), 404, "QUEUE_EMPTY")
-        expect(jobs.call("POST", "/queue/pop", body, STRICT), 400)
-    expect(jobs.post("/queue/pop?order_key=k", {"key": "q"}), 400)
-    expect(jobs.queue_items("q", order_key=""), 200)
 
 
 def test_the_jobs_of_one_key_are_listed_with_the_holder_first(jobs):

@@ -44,7 +44,6 @@ def test_a_mistake_creates_no_key(root):
     for scope in ("1" * 32, "key_" + "1" * 24):
         expect(root.create_key("n", scope=scope), 404)
     assert {row["id"] for row in root.list_keys().data} <= before  # others may have expired
-    expect(root.create_key("n", comment="other fields are still ignored"), 200)
 
 
 def test_the_list_describes_a_key_and_its_last_use(tenant):
@@ -246,14 +245,13 @@ def test_a_key_is_created_again_by_its_hash(root, shared):
     digest = hashes(hashes="true")[old["id"]]
     assert digest == hashlib.sha256(old["key"].encode()).hexdigest()
     assert set(hashes().values()) == set(hashes(hashes="false").values()) == {None}
-    strict = {"Prefer": "handling=strict"}
-    expect(root.call("GET", "/admin/api/list?hashes=1", None, strict), 400)
+    expect(root.call("GET", "/admin/api/list?hashes=1"), 400)
     for fields in {}, {"limits": {"value_bytes": 1}}, {"scope": old["id"]}:
         for taken in digest, digest[:24] + "0" * 40, "0" * 24 + digest[24:]:
             assert expect(root.create_key("new", hash=taken, **fields), 409).json["reason"] == "exists"
     for wrong in None, "", digest[1:], old["key"], 7:
         body = {"key_name": "new", "hash": wrong}
-        expect(root.call("POST", "/admin/api/create", body, strict), 400)
+        expect(root.call("POST", "/admin/api/create", body), 400)
 
     expect(root.revoke_key(old["key"]), 200)
     new = expect(root.create_key("new", hash=digest, rights=["read"]), 200).json

@@ -95,7 +95,8 @@ def test_aliases_and_purged_subscribers(node, shop):
     own = {"by": shop.owner.id, "scope": shop.scope}
     made, lines = audited(node, lambda: shop.owner.get_path("/alias/set"))
     assert lines == [line("/alias/set", answer=made, target=made.json["id"], **own)]
-    answer, lines = audited(node, lambda: shop.owner.post("/alias/delete", made.json))
+    alias = {"alias": made.json["alias"]}
+    answer, lines = audited(node, lambda: shop.owner.post("/alias/delete", alias))
     assert lines == [line("/alias/delete", answer=answer, target=made.json["id"], **own)]
     _, lines = audited(node, lambda: shop.token().post("/events/purge", {}))
     assert lines == [line("/events/purge", via="token", **own)]

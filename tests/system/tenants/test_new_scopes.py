@@ -55,17 +55,16 @@ def test_wrong_limits_create_nothing(root, fields):
 )
 def test_a_restriction_in_the_query_is_refused(api, root, query):
     expect(root.post(f"/admin/api/create?{query}", {"key_name": "never"}), 400)
-    assert "/token" in expect(api.call("GET", f"/alias/set?{query}"), 400).json["message"]
-    expect(api.call("GET", "/alias/set?x=%"), 200)
+    expect(api.call("GET", f"/alias/set?{query}"), 400)
 
 
 def test_a_restriction_in_the_body_of_an_alias_is_refused(api):
     for body in (b'{"prefix":"a"}', b'{"expires_in":5}', b"rights=read"):
-        assert "/token" in expect(api.call("GET", "/alias/set", body), 400).json["message"]
+        expect(api.call("GET", "/alias/set", body), 400)
     expect(api.call("GET", "/alias/set", b"{}"), 200)
 
 
-def test_what_0_8_0_ignored_gets_a_warning_unless_the_request_is_strict(cluster, node):
+def test_a_limit_in_the_wrong_place_is_refused(cluster, node):
     create, name = "/admin/api/create", {"key_name": "old"}
     with closing(node.root()) as root, closing(cluster.tenant("shop")) as tenant:
         for client, method, path, body in (
@@ -76,11 +75,7 @@ def test_what_0_8_0_ignored_gets_a_warning_unless_the_request_is_strict(cluster,
             (root, "GET", "/admin/api/list?hashes=1", None),
             (tenant, "GET", "/alias/set?subscribers=1", None),
         ):
-            expect(client.call(method, path, body, {"Prefer": "handling=strict"}), 400)
-            position = node.log.size()
-            answer = expect(client.call(method, path, body), 200)
-            node.log.wait_for("field_ignored", position, call=path.partition("?")[0])
-            assert body is None or limits_of(node, answer) == {}
+            expect(client.call(method, path, body), 400)
 
 
 def test_the_setting_fills_in_what_the_call_leaves_out(make_cluster):

@@ -48,8 +48,6 @@ def fields(path, name):
         return {"prefix": name}
     if path == "/queue/batch/new":
         return {"key": name, "then": name}
-    if path in ("/queue/purge", "/queue/delete", "/queue/batch/cancel", "/queue/batch/delete"):
-        return {"key": name}
     names = {"key": name, "topic": name, "keys": ["in/a", name]}
     names["items"] = [{"key": key, "value": "1"} for key in names["keys"]]
     values = {"value": "1", "new_value": "1", "delta": 1, "data": 1, "id": "1-1-1", "lease": 600}
@@ -58,7 +56,15 @@ def fields(path, name):
         values |= {"step": "a", "signal": "a", "job": NO_JOB}
     if path.endswith("/cas"):
         values["old_value"] = "1"
-    return names | values | ({"fence": 1} if path.startswith("/lock/") else {})
+    row = next(row for row in routes.rows() if row.path == path)
+    taken = {*row.fields, *(row.names("other_names") if row.method == "POST" else ())}
+    return {field: value for field, value in (names | values | {"fence": 1}).items() if field in taken}
+
+
+def target(path, name):
+    row = next(row for row in routes.rows() if row.path == path)
+    field = "prefix" if is_list(path) else "key"
+    return query(path, **{field: name}) if field in row.names("other_names") else path
 
 
 def subscribe(node, client, path, name):
@@ -76,7 +82,7 @@ def send(client, method, path, name):
     if path == "/blob/set":
         return post(client, field("key", name.encode()) + BLOB + END)
     if method == "GET":
-        return client.call(method, query(path, **{"prefix" if is_list(path) else "key": name}))
+        return client.call(method, target(path, name))
     return client.call(method, path, fields(path, name))
 
 
@@ -87,7 +93,7 @@ def statuses(node, client, method, path, name):
     found = set() if path == "/check" else {send(client, method, path, name).status}
     call = {"call": path, "body": fields(path, name)}
     if method == "GET":
-        call = {"call": query(path, **{"prefix" if is_list(path) else "key": name})}
+        call = {"call": target(path, name)}
     (inner,) = client.pipeline(call)
     if path != "/check" and b"is not a call" not in inner.body:
         found.add(inner.status)

@@ -362,6 +362,7 @@ void fake_launch(struct fake *fake)
     if (fake->events_map == NULL)
         cr_assert_eq(map_open_writer(&fake->events_map, paths.events_map, MAP_EVENTS), 0);
     board_raise_generation(fake->board, PROC_STORAGE);
+    board_raise_level(fake->board, 12);
     board_raise_generation(fake->board, PROC_EVENTS);
     board_raise_generation(fake->board, PROC_CACHEQ);
     fake_open_link(fake, &fake->raft, PROC_RAFT, fake_start_id);

@@ -25,14 +25,33 @@ static void fake_remove(struct fake *fake, MDB_txn *txn, const struct scope *sco
     mdb_del(txn, map_database(fake->map, MAP_VALUES_DB), &where, NULL);
 }
 
+/* Puts or deletes the key's rows in the indexes. */
+static void fake_index_apikey(struct fake *fake, MDB_txn *txn, const struct apikey_view *key,
+                              bool is_added)
+{
+    uint8_t scoped[KEY_SCOPED_BYTES], order[APIKEY_ORDER_BYTES];
+    const struct apikey_place place = {key->created_ms, key->scope, key->id};
+    const MDB_dbi databases[] = {map_database(fake->map, MAP_SCOPE_APIKEYS),
+                                 map_database(fake->map, MAP_APIKEY_ORDER)};
+    MDB_val nothing = {0, scoped};
+    MDB_val rows[] = {{key_scoped(scoped, &key->scope, slice_of(&key->id, TOKEN_ID_BYTES)), scoped},
+                      apikey_order_key(order, &place)};
+    for (unsigned i = 0; i < 2; i++)
+        cr_assert_eq(is_added ? mdb_put(txn, databases[i], &rows[i], &nothing, 0)
+                              : mdb_del(txn, databases[i], &rows[i], nullptr),
+                     0);
+}
+
 static void fake_put_apikey(struct fake *fake, MDB_txn *txn, const struct command *command)
 {
     const struct apikey_view key = {.scope = command->scope,
                                     .created_ms = command->created_ms,
+                                    .id = token_id_of(command->apikey_hash.data),
                                     .index = fake->index,
                                     .name = command->name};
     MDB_dbi apikeys = map_database(fake->map, MAP_APIKEYS);
     cr_assert_eq(apikey_put(txn, apikeys, command->apikey_hash.data, &key), 0);
+    fake_index_apikey(fake, txn, &key, true);
 }
 
 static int fake_bump(struct fake *fake, MDB_txn *txn, const struct command *command, char *detail)
@@ -93,8 +112,13 @@ static int fake_run(struct fake *fake, MDB_txn *txn, struct command *command, ch
         return 0;
     case COMMAND_APIKEY_DELETE: {
         MDB_val where = {SHA256_BYTES, (void *)command->apikey_hash.data};
-        int error = mdb_del(txn, map_database(fake->map, MAP_APIKEYS), &where, NULL);
-        return error == 0 ? 0 : E_NOT_FOUND;
+        const MDB_dbi apikeys = map_database(fake->map, MAP_APIKEYS);
+        const struct token_id id = token_id_of(command->apikey_hash.data);
+        struct apikey_view found;
+        if (apikey_find_id(txn, apikeys, &id, &found) != 0)
+            return E_NOT_FOUND;
+        fake_index_apikey(fake, txn, &found, false);
+        return mdb_del(txn, apikeys, &where, NULL);
     }
     default:
         return E_BAD_COMMAND;

@@ -136,7 +136,6 @@ int begin_from(struct client *client, uint64_t wait_ms, uint64_t origin)
     const struct blocking_params params = {.command = &command,
                                            .timeout_ms = TIMEOUT_MS,
                                            .origin = origin,
-                                           .gives_back = true,
                                            .done = on_done,
                                            .arg = client};
     *client = (struct client){0};

@@ -231,25 +231,6 @@ Test(blocking_bounds, a_wait_that_ends_during_its_carry_cancels_the_carry)
     expect(client, E_QUEUE_EMPTY);
 }
 
-Test(blocking_bounds, below_level_4_the_waiters_of_one_session_go_on_in_another)
-{
-    struct client patient[BLOCKING_SESSIONS] = {0};
-    rig.level = 3;
-    cr_assert_eq(pop_large(patient, 400, true), 0);
-    for (unsigned i = 0; i < BLOCKING_SESSIONS; i++)
-        cr_assert_eq(patient[i].reports, 0);
-    cr_assert_gt(count_of(COMMAND_QUEUE_POP_CANCEL), 0);
-    cr_assert_lt(count_of(COMMAND_QUEUE_POP_CANCEL), 100);
-    struct sent moved = *find_last(COMMAND_QUEUE_POP);
-    for (unsigned i = rig.sent_count; moved.wait_ms < 50000; i--)
-        moved = rig.sent[i - 1];
-    result(&moved, 0, "mine");
-    unsigned reports = 0;
-    for (unsigned i = 0; i < BLOCKING_SESSIONS; i++)
-        reports += patient[i].reports;
-    cr_assert_eq(reports, 1);
-}
-
 Test(blocking_bounds, when_none_can_be_emptied_pops_are_refused_and_the_worker_keeps_no_more)
 {
     struct client patient[BLOCKING_SESSIONS] = {0};

@@ -95,7 +95,7 @@ Test(cluster, it_is_shown_as_raft_knows_it_and_this_nodes_workers_as_they_are)
 {
     fake_start(&fake, NULL);
     expect_call("POST", BASE "/set", "{\"key\":\"k\",\"value\":\"v\"}", 200, NULL);
-    board_raise_level(fake.board, 3);
+    board_raise_level(fake.board, 13);
     int fd = begin("GET", CLUSTER, NULL);
     FAKE_WAIT(&fake, fake.cluster_ask_count == 1);
     answer_cluster(fake.cluster_asks[0] + 1); /* not this one */
@@ -125,7 +125,7 @@ Test(cluster, it_is_shown_as_raft_knows_it_and_this_nodes_workers_as_they_are)
     expect_number(member(&answer, 0), "snapshot_age_seconds", 0);
     cr_assert(json_is_null(json_object_get(member(&answer, 1), "data_bytes")));
     cr_assert(json_is_null(json_object_get(member(&answer, 1), "snapshot_age_seconds")));
-    expect_number(answer.json, "level", 3);
+    expect_number(answer.json, "level", 13);
     const json_t *node = json_object_get(answer.json, "node");
     expect_text(node, "id", "node0");
     expect_number(node, "commit_index", 95);

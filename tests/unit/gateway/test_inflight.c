@@ -315,14 +315,10 @@ static unsigned add_until_refused(const struct scope *scope)
     return taken;
 }
 
-Test(inflight, from_level_4_on_a_scope_with_few_writes_gets_spare_places)
+Test(inflight, a_scope_with_few_writes_gets_spare_places)
 {
-    writes.level = 3;
     writes_serve();
     cr_assert_eq(add_until_refused(&(struct scope){{1}}), INFLIGHT_MAX);
-    cr_assert_eq(add_until_refused(&(struct scope){{2}}), 0);
-    writes.level = 4;
-    cr_assert_eq(add_until_refused(&(struct scope){{1}}), 0);
     for (uint8_t id = 2; id < 10; id++)
         cr_assert_eq(add_until_refused(&(struct scope){{id}}), INFLIGHT_MAX / 64);
     cr_assert_eq(add_until_refused(&(struct scope){{10}}), 0);
@@ -332,12 +328,11 @@ Test(inflight, a_write_that_stays_open_holds_only_the_floor_of_its_worker)
 {
     struct report publisher, other;
     uint64_t ticket;
-    writes.level = 3;
     writes_serve();
     writes.is_for_events = true;
     const uint64_t open = writes_add(&publisher);
     writes.is_for_events = false;
-    for (unsigned i = 0; i < 2 * LIMIT_SESSION_WINDOW; i++) {
+    for (unsigned i = 0; i < 2 * LIMIT_SESSION_WIDE_WINDOW; i++) {
         ticket = writes_add(&other);
         cr_assert_eq(writes_last()->floor, ticket);
         writes_result(PROC_STORAGE, ticket, 1, 0);

@@ -477,18 +477,6 @@ static struct buf make_cas(size_t value_bytes)
     return bytes;
 }
 
-Test(pieces, go_as_one_entry_until_all_nodes_know_pieces)
-{
-    struct report report;
-    struct upload *upload;
-    fake.level = 0;
-    cr_assert_eq(begin(make_cas(2 << 20), &report, &upload), 0);
-    pass_ms(100);
-    expect_report(&report, 0);
-    cr_assert_eq(fake.whole_count, 1);
-    cr_assert_eq(fake.run_count, 0);
-}
-
 Test(pieces, too_large_for_one_entry_wait_for_the_upgrade)
 {
     struct report report;

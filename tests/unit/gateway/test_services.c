@@ -221,7 +221,7 @@ Test(services, counters_are_the_storage_workers_and_queues_cacheqs)
     cr_assert(command.operation == COMMAND_QUEUE_PUSH &&
               slice_equal(command.value, slice_text("item")));
     command = asked_for(BASE "/queue/pop", "{\"key\":\"q\"}", PROC_CACHEQ);
-    cr_assert(command.operation == COMMAND_QUEUE_POP && command.wait_ms == 0);
+    cr_assert(command.operation == COMMAND_QUEUE_TAKE && command.wait_ms == 0);
     buf_fini(&kept);
 }
 

@@ -101,7 +101,7 @@ static void open_log_session(void)
     answer_fini(&answer);
 }
 
-Test(subscribers, an_event_gets_its_date_as_soon_as_the_cluster_knows_dated_ones)
+Test(subscribers, an_event_gets_its_date_as_soon_as_the_node_knows_it)
 {
     const int64_t behind_ms = -7200000;
     struct entry entry;
@@ -109,9 +109,8 @@ Test(subscribers, an_event_gets_its_date_as_soon_as_the_cluster_knows_dated_ones
     char bytes[1024];
     fake_start(&fake, NULL);
     open_log_session();
+    expect_published("{\"topic\":\"t\",\"data\":1}", "t", "1");
     board_write_date_shift(fake.board, behind_ms);
-    expect_published("{\"topic\":\"t\",\"data\":1}", "t", "1"); /* level 0 */
-    board_raise_level(fake.board, 1);
     int fd = client_connect(&fake);
     client_send(fd, bytes,
                 client_format(bytes, sizeof(bytes), "POST", BASE "/events", fake_root(),
@@ -134,8 +133,9 @@ Test(subscribers, data_is_published_as_it_was_written_without_its_blanks)
     expect_published("{\"topic\":\"a*b\",\"data\":1.10e+400}", "a*b", "1.10e+400");
     expect_published("{\"data\" : [ 1 , 12345678901234567890123 ], \"topic\" : \"\\u00fc\\n\"}",
                      "\xc3\xbc\n", "[1,12345678901234567890123]");
-    expect_published("{\"topic\":\"t\",\"x\":{},\"data\":{ \"a b\" : \" \\\" \" , \"c\":\n[]}}",
-                     "t", "{\"a b\":\" \\\" \",\"c\":[]}");
+    expect_published(
+        "{\"topic\":\"t\",\"headers\":{},\"data\":{ \"a b\" : \" \\\" \" , \"c\":\n[]}}", "t",
+        "{\"a b\":\" \\\" \",\"c\":[]}");
 }
 
 Test(subscribers, what_cannot_be_published_is_400)

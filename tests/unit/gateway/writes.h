@@ -10,7 +10,7 @@
 
 #define SESSION 77
 #define EVERY_WORKER 3
-#define SENT_MAX 20000
+#define SENT_MAX 40000
 #define TIMEOUT_NS (5 * NS_PER_S) /* the clients' timeout */
 
 struct sent {
