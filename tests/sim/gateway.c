@@ -364,7 +364,7 @@ void sim_gateway_answer(struct sim_world *world, struct sim_node *node,
     }
     sim_check_answer(world, op, read->index);
     if (sim_node_leads(node))
-        sim_check_confirmed(world, node, op->asked_ns);
+        sim_check_confirmed(world, node, node->id, op->asked_ns);
     op->index = read->index;
     op->state = SIM_OP_WAIT;
     sim_gateway_applied(world, node, op->worker);

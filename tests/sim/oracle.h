@@ -31,6 +31,11 @@ struct sim_vote { /* a real vote that has left a node */
     uint64_t id, term, candidate;
 };
 
+struct sim_question { /* a READ that has left a follower */
+    uint64_t from, id, term;
+    uint64_t sent_ns; /* by the clock of its receiver */
+};
+
 struct sim_oracle {
     struct sim_entry *committed; /* [0] is index 1 */
     uint64_t committed_count, committed_capacity;
@@ -41,6 +46,8 @@ struct sim_oracle {
     uint32_t leader_count, leader_capacity;
     struct sim_vote *votes;
     uint32_t vote_count, vote_capacity;
+    struct sim_question *questions;
+    uint32_t question_count, question_capacity;
     struct sim_slot *slots; /* open hash table */
     uint64_t slot_count, slot_capacity;
     uint32_t effect[SIM_OPS_MAX];          /* for each command, the index where it took effect */
@@ -79,7 +86,9 @@ void sim_promise_hear(struct sim_world *world, struct sim_node *node,
 void sim_check_promise(struct sim_world *world, const struct sim_node *node,
                        const struct raft_update *update);
 void sim_check_backed(struct sim_world *world, const struct sim_node *node);
-void sim_check_confirmed(struct sim_world *world, const struct sim_node *node, uint64_t asked_ns);
+/* The leader answers a read that had begun at the asking node by asked_ns of the leader's clock. */
+void sim_check_confirmed(struct sim_world *world, const struct sim_node *node, uint64_t asker,
+                         uint64_t asked_ns);
 
 /* oracle_client.c */
 void sim_check_asked(struct sim_world *world, struct sim_op *op);

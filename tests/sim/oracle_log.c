@@ -18,6 +18,7 @@ void sim_oracle_free(struct sim_oracle **oracle)
     free(old->committed);
     free(old->leaders);
     free(old->votes);
+    free(old->questions);
     free(old->slots);
     free(old);
 }

@@ -91,6 +91,34 @@ static void sim_check_append_reply(struct sim_world *world, const struct sim_nod
                  from->id, match);
 }
 
+static void sim_check_note_read(struct sim_world *world, const struct raft_message *message)
+{
+    struct sim_oracle *oracle = world->oracle;
+    if (oracle->question_count == oracle->question_capacity)
+        oracle->questions = mem_grow(oracle->questions, &oracle->question_capacity,
+                                     sizeof(oracle->questions[0]), 64);
+    oracle->questions[oracle->question_count++] =
+        (struct sim_question){message->from, message->read.id, message->term,
+                              sim_node_clock(world, sim_node_by_id(world, message->to))};
+}
+
+/* The follower takes the answer for every read that began before it sent the READ. */
+static void sim_check_read_reply(struct sim_world *world, const struct sim_node *from,
+                                 const struct raft_message *message)
+{
+    const struct sim_oracle *oracle = world->oracle;
+    for (uint32_t i = oracle->question_count; i-- > 0;) {
+        const struct sim_question *question = &oracle->questions[i];
+        if (question->from == message->to && question->id == message->read_reply.id &&
+            question->term == message->term) {
+            sim_check_confirmed(world, from, question->from, question->sent_ns);
+            return;
+        }
+    }
+    sim_fail(world, "read index", "node %lu answers %lu, which has not asked in term %lu", from->id,
+             message->to, message->term);
+}
+
 void sim_check_message(struct sim_world *world, const struct sim_node *from,
                        const struct raft_message *message)
 {
@@ -115,7 +143,10 @@ void sim_check_message(struct sim_world *world, const struct sim_node *from,
             sim_fail(world, "lease", "node %lu hands over while it holds a lease", from->id);
         break;
     case RAFT_MESSAGE_READ:
+        sim_check_note_read(world, message);
+        break;
     case RAFT_MESSAGE_READ_REPLY:
-        break; /* oracle_client.c checks their results */
+        sim_check_read_reply(world, from, message); /* oracle_client.c checks its index */
+        break;
     }
 }

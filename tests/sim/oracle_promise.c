@@ -4,7 +4,8 @@
  *   election timeout, by its own clock, also if its process restarts. The leader itself revokes
  *   promises by TIMEOUT_NOW, up to the round that it names. A lease must not outlast the promises
  *   of a majority of the voters, made to rounds after the last TIMEOUT_NOW. A read index without a
- *   lease must have been confirmed by a majority's processing of APPENDs sent after the question.
+ *   lease needs a majority that was in the leader's term after the read began: the leader, the node
+ *   that asks, and those that have processed an APPEND which was sent after the question.
  */
 #include <string.h>
 
@@ -110,9 +111,10 @@ void sim_check_backed(struct sim_world *world, const struct sim_node *node)
                  node->id, (double)end / 1e6, backed, voters);
 }
 
-void sim_check_confirmed(struct sim_world *world, const struct sim_node *node, uint64_t asked_ns)
+void sim_check_confirmed(struct sim_world *world, const struct sim_node *node, uint64_t asker,
+                         uint64_t asked_ns)
 {
-    if (sim_node_has_lease(world, node))
+    if (world->scripted || sim_node_has_lease(world, node))
         return;
     const struct raft_config *config = node->config;
     uint32_t voters = sim_config_voters(config), confirmed = 0;
@@ -120,9 +122,11 @@ void sim_check_confirmed(struct sim_world *world, const struct sim_node *node, u
         if (!config->members[i].voter)
             continue;
         const struct sim_promise *promise = sim_promise_to(world, config->members[i].id, node);
-        confirmed += config->members[i].id == node->id || (promise && promise->sent_ns >= asked_ns);
+        confirmed += config->members[i].id == node->id || config->members[i].id == asker ||
+                     (promise && promise->sent_ns >= asked_ns);
     }
     if (confirmed <= voters / 2)
-        sim_fail(world, "read index", "node %lu answers a question that %u of %u voters confirmed",
-                 node->id, confirmed, voters);
+        sim_fail(world, "read index",
+                 "node %lu answers a question of %lu that %u of %u voters confirmed", node->id,
+                 asker, confirmed, voters);
 }

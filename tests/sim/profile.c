@@ -58,7 +58,7 @@ static void sim_profile_machine(struct sim_world *world)
 static void sim_profile_core(struct sim_world *world)
 {
     struct sim_profile *profile = &world->profile;
-    if (sim_chance(world, 200))
+    if (sim_chance(world, 500))
         profile->reads = RAFT_READS_INDEX;
     profile->append_entries = (uint32_t)sim_draw(world, 1, sim_chance(world, 500) ? 4 : 60);
     profile->append_bytes = (uint32_t)sim_draw_some(world, 700, SIM_ENTRY_BYTES, 1000);

@@ -58,6 +58,9 @@
     X(TRANSFER_UNENDING, "voters honour a transfer that was given up long ago")                    \
     X(READ_BEFORE_NOOP, "read indexes are given before the term's first commit")                   \
     X(READ_OLD_ROUND, "a round that began before the request confirms it")                         \
+    X(READ_BY_ONE_FOLLOWER, "a voter's question passes for a majority")                            \
+    X(READ_BY_LEARNER, "a learner's question counts as an answer")                                 \
+    X(READ_ANNOUNCED, "the read index is what the leader has announced")                           \
     X(READ_NONCE_REUSED, "a restarted follower numbers its requests from 1 again")                 \
     X(ANSWER_TO_OLD_TERM, "a refusal of an old term counts as an answer to this term's round")     \
     X(CONF_TWO_AT_ONCE, "a second change starts before the first is committed")                    \

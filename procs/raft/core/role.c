@@ -93,7 +93,7 @@ void raft_role_leader(struct raft *raft)
     raft->round_floor = 1;
     raft->read_round = 0;
     raft->term_first_index = raft->log.last_index + 1;
-    raft->heartbeat_deadline_ns = raft->probe_deadline_ns = raft->now_ns;
+    raft->heartbeat_deadline_ns = raft->now_ns;
     raft->hand_over_after_ns = 0;
     raft->lead_since_ns = raft->now_ns;
     raft->uncommitted_bytes = 0;
