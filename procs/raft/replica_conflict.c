@@ -7,7 +7,6 @@
 #include <inttypes.h>
 
 #include "base/log.h"
-#include "base/version.h"
 #include "procs/raft/rejoin/rejoin.h"
 #include "procs/raft/replica_state.h"
 #include "shm/pages/metrics.h"
@@ -24,9 +23,7 @@ static void replica_on_conflict_timer(void *arg)
     struct peer *leader = peers_by_id(replica->peers, conflict->leader);
     const uint64_t now_ns = loop_now_ns(replica->loop);
     const uint64_t index = raft_committed_index(replica->raft);
-    const bool is_old = leader && peer_info(leader)->level < PEER_CONFLICT_LEVEL;
-    if (is_old || (conflict->is_sent && peers_are_idle(replica->peers)) ||
-        now_ns >= conflict->deadline_ns)
+    if ((conflict->is_sent && peers_are_idle(replica->peers)) || now_ns >= conflict->deadline_ns)
         rejoin_mark_and_exit(replica->process, MARK_HALTED,
                              FINDING_TEXT_CONFLICT
                              ": the leader %s of term %" PRIu64

@@ -125,6 +125,5 @@ void replica_renew_members(struct replica *replica)
                                          .start = replica->copies.log.start,
                                          .waiting_start = replica->copies.waiting_start,
                                          .match_index = raft_durable_index(replica->raft)};
-    const bool records = replica->level.known >= RECORDS_LEVEL && replica->group.members.count > 1;
-    admission_renew(&replica->admission, records ? &self : NULL);
+    admission_renew(&replica->admission, replica->group.members.count > 1 ? &self : nullptr);
 }

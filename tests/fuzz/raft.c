@@ -79,11 +79,10 @@ static void try_handshake(struct slice input)
     uint32_t version, level;
     if (input.len >= PEER_GREETING_BYTES)
         (void)peer_decode_greeting(input.data, nonce, &version, &level);
-    for (unsigned i = 0; i < 4; i++) {
-        const bool has_log = i % 2 == 1;
-        if (peer_hello_open(&hello, input, i < 2 ? PEER_HELLO : PEER_WELCOME, has_log) != 0)
+    for (unsigned i = 0; i < 2; i++) {
+        if (peer_hello_open(&hello, input, i == 0 ? PEER_HELLO : PEER_WELCOME) != 0)
             continue;
-        CHECK(has_log == (hello.log.intent != PEER_INTENT_UNKNOWN));
+        CHECK(hello.log.intent != PEER_INTENT_NONE);
         CHECK(hello.name.len < LIMIT_NODE_ID_BYTES &&
               hello.raft_address.len < MEMBER_ADDRESS_BYTES &&
               hello.http_address.len < MEMBER_ADDRESS_BYTES);

@@ -115,7 +115,7 @@ static void copies_age_images(struct copies_world *world, const struct copies_en
         const struct copies_process *member = &copies_home(world, image->disk.name)->process;
         const struct wal_entry_id end = image->disk.log->id;
         image->is_outdated |=
-            !wal_entry_id_is_before(member->reported.start, end) ||
+            !wal_entry_id_is_before(member->start, end) ||
             (world->age_ns == COPIES_SHORT_AGE_NS && wal_entry_id_is_before(end, acknowledged->id));
     }
 }
@@ -137,10 +137,6 @@ static void copies_heal(struct copies_world *world)
         for (uint32_t name = 0; name < world->names; name++) {
             struct copies_machine *home = copies_home(world, name);
             home->lag_ns = 0;
-            if (home->disk.is_old && world->is_raised) {
-                copies_stop(world, home, false);
-                home->disk.is_old = false;
-            }
             if (home->process.start_id == 0)
                 copies_start(world, home);
         }
@@ -155,8 +151,7 @@ static void copies_heal(struct copies_world *world)
         sim_fail(world->sim, "copies", "a healthy cluster is disturbed");
     for (uint32_t name = 0; name < world->names; name++)
         copies_home(world, name)->disk.origin = COPIES_INTACT;
-    if (acknowledged->is_raised)
-        copies_age_images(world, acknowledged);
+    copies_age_images(world, acknowledged);
 }
 
 /* Those that wait to rejoin may stay on. */
@@ -171,11 +166,7 @@ static void copies_stop_copies(struct copies_world *world, bool all)
 
 static void copies_restart_only(struct copies_world *world, uint32_t name)
 {
-    struct copies_machine *home = copies_home(world, name);
-    copies_restart(world, home);
-    home->disk.is_old = !home->disk.is_old && !world->is_raised;
-    if (home->disk.is_old)
-        SIM_MARK(world->sim, release_went_back);
+    copies_restart(world, copies_home(world, name));
     copies_run_with_faults(world, 8000);
 }
 
@@ -233,7 +224,7 @@ static void copies_move(struct copies_world *world, uint32_t name)
     copies_move_home(world, name);
     retired->disk.origin = COPIES_OUTDATED;
     copies_run_with_faults(world, (uint64_t)copies_below(world, 2) * 4000);
-    if (!world->acknowledged->is_raised || copies_below(world, 4) == 0)
+    if (copies_below(world, 4) == 0)
         return;
     copies_heal(world);
     copies_start(world, retired);
@@ -258,8 +249,6 @@ static void copies_miss_move(struct copies_world *world, uint32_t name)
 {
     struct copies_machine *retired = copies_home(world, name);
     const uint32_t minority = copies_minority(world);
-    if (!world->acknowledged->is_raised)
-        return;
     for (uint32_t i = 1; i <= minority; i++) {
         copies_cut(world, world->homes[(name + i) % world->names], SIM_NEVER);
         if (copies_below(world, 2) == 0)
@@ -299,22 +288,15 @@ static void copies_miss_move(struct copies_world *world, uint32_t name)
         copies_retire(world, retired);
 }
 
-/* A clone boots beside its original. Without records, only nodes that have seen both refuse it. */
+/* A clone boots beside its original. */
 static void copies_clone(struct copies_world *world, uint32_t name)
 {
     struct copies_machine *original = copies_home(world, name);
     struct copies_machine *clone = copies_spare(world, copies_below(world, COPIES_MACHINES));
-    const bool has_records = world->acknowledged->is_raised;
     copies_put(world, clone, original->disk, COPIES_OUTDATED);
     memcpy(clone->disk.file, world->homes, sizeof(world->homes));
     copies_run(world, 6000);
-    if (has_records) {
-        copies_run_with_faults(world, 8000);
-        return;
-    }
-    copies_stop(world, original, false);
-    copies_run(world, 5000);
-    copies_stop(world, clone, false);
+    copies_run_with_faults(world, 8000);
 }
 
 /* The member was put back to this image, so its history continues without the later ones. */
@@ -332,8 +314,6 @@ static void copies_revert(struct copies_world *world, uint32_t name)
 {
     struct copies_machine *home = copies_home(world, name);
     const struct copies_disk image = home->disk;
-    if (!world->acknowledged->is_raised)
-        return;
     for (uint32_t i = 1; i <= copies_minority(world); i++)
         copies_nth_home(world, name, i)->lag_ns = SIM_NEVER;
     world->has_writes = true;
@@ -355,8 +335,8 @@ static void copies_revert_memory(struct copies_world *world, uint32_t name)
     const struct copies_disk image = home->disk;
     const uint64_t start_id = home->process.start_id;
     const struct peer_log reported = home->process.reported;
-    if (!world->acknowledged->is_raised || world->age_ns != COPIES_SHORT_AGE_NS ||
-        reported.intent != PEER_INTENT_TAKE_PART)
+    const struct wal_entry_id start = home->process.start;
+    if (world->age_ns != COPIES_SHORT_AGE_NS || reported.intent != PEER_INTENT_TAKE_PART)
         return;
     world->has_writes = true;
     while (!world->acknowledged->is_command || world->acknowledged->id.index <= image.log->id.index)
@@ -375,6 +355,7 @@ static void copies_revert_memory(struct copies_world *world, uint32_t name)
     copies_start(world, home);
     home->process.start_id = start_id;
     home->process.reported = reported;
+    home->process.start = start;
     abstention_note_leader(&home->process.abstention);
     SIM_MARK(world->sim, run_reverted);
     copies_run(world, 8000);
@@ -384,8 +365,6 @@ static void copies_revert_memory(struct copies_world *world, uint32_t name)
 static void copies_revert_all(struct copies_world *world, uint32_t name)
 {
     struct copies_disk images[COPIES_NAMES];
-    if (!world->acknowledged->is_raised)
-        return;
     for (uint32_t i = 0; i < world->names; i++) {
         images[i] = copies_nth_home(world, name, i)->disk;
         copies_run(world, 200);
@@ -413,7 +392,7 @@ static void copies_accept_loss(struct copies_world *world, uint32_t name)
     copies_run(world, 1000);
     for (uint32_t i = 0; i < count; i++) {
         images[i] = copies_outdated_image(world, (name + i) % world->names, true);
-        if (!images[i] || images[i]->disk.is_old)
+        if (!images[i])
             return;
     }
     for (uint32_t i = 0; i < count; i++)
@@ -438,8 +417,6 @@ static void copies_accept_loss(struct copies_world *world, uint32_t name)
 static void copies_displace(struct copies_world *world, uint32_t name)
 {
     struct copies_machine *displaced = copies_home(world, name);
-    if (!world->acknowledged->is_raised)
-        return;
     world->has_writes = false;
     copies_run(world, 500);
     for (uint32_t i = 1; i <= copies_minority(world); i++)
@@ -463,7 +440,7 @@ static void copies_displace(struct copies_world *world, uint32_t name)
 
 /* ---- a seed ---- */
 
-static void copies_found(struct copies_world *world, bool is_mixed)
+static void copies_found(struct copies_world *world)
 {
     struct copies_members *members = &world->configs[1];
     world->configs[0] = *members = (struct copies_members){0};
@@ -479,13 +456,10 @@ static void copies_found(struct copies_world *world, bool is_mixed)
         copies_wipe(world, &world->machines[name], name);
         disk->term = 1;
         disk->log = &world->entries[1];
-        disk->is_old = is_mixed && (name == 0 || copies_below(world, 4) == 0);
         members->named[name] = (struct copies_member){.id = disk->raft_id, .address = name};
         members->config.members[members->config.count++] =
             (struct raft_member){disk->raft_id, true};
-        world->images[world->image_count] = (struct copies_image){.disk = *disk, .address = name};
-        /* The image is from before the upgrade. */
-        world->images[world->image_count++].disk.is_old = true;
+        world->images[world->image_count++] = (struct copies_image){.disk = *disk, .address = name};
     }
 }
 
@@ -516,7 +490,7 @@ void sim_copies_run(struct sim_world *sim)
     world.names = copies_below(&world, 4) == 0 ? 5 : 3;
     world.age_ns = copies_below(&world, 3) == 0 ? COPIES_SHORT_AGE_NS : RECORDS_AGE_NS;
     world.has_writes = true;
-    copies_found(&world, copies_below(&world, 4) == 0);
+    copies_found(&world);
     copies_heal(&world);
     for (uint32_t i = 0; i < COPIES_EPISODES; i++) {
         const uint32_t episode = copies_below(&world, sizeof(episodes) / sizeof(episodes[0]));

@@ -50,7 +50,6 @@ struct copies_entry {
     const struct copies_entry *previous;
     const struct copies_members *members; /* the newest up to here */
     bool is_config, is_command;
-    bool is_raised; /* the log is at RECORDS_LEVEL */
 };
 
 /* Where a disk has come from. */
@@ -67,7 +66,6 @@ struct copies_disk {
     uint64_t term, vote;
     const struct copies_entry *log, *committed;
     bool is_lost, accepts_loss;
-    bool is_old; /* it has the earlier release, which reports no log and records nothing */
     uint32_t file[COPIES_NAMES]; /* the addresses in cluster.yaml */
     enum copies_origin origin;
 };
@@ -96,7 +94,8 @@ struct copies_process {
     uint64_t raft_id, started_ns, second_ns;
     struct copies_link links[COPIES_NAMES];
     struct peer_log reported;
-    struct raft *core; /* NULL while it rejoins */
+    struct wal_entry_id start; /* reported.start, until an accepted loss ends */
+    struct raft *core;         /* NULL while it rejoins */
     enum rejoin_state rejoin;
 
     const struct copies_entry *log; /* durable or not */
@@ -136,7 +135,6 @@ struct copies_world {
     uint64_t cut_ns[COPIES_MACHINES][COPIES_MACHINES];
     struct copies_image images[COPIES_IMAGES];
     uint32_t image_count, entry_count, config_count, queued;
-    bool is_raised;                          /* some log has the raise */
     const struct copies_entry *acknowledged; /* the newest committed entry */
     uint64_t leaders[COPIES_TERMS];          /* start ids */
     /* A seed does not clear these. */
@@ -203,7 +201,6 @@ void copies_change(struct copies_world *world, struct copies_machine *leader,
                    enum raft_change_kind kind, uint32_t name);
 struct raft_peer_status copies_status(const struct copies_world *world,
                                       const struct copies_machine *leader, uint64_t id);
-bool copies_is_cut_off(const struct copies_process *process, const struct copies_link *link);
 void copies_node_tick(struct copies_world *world, struct copies_machine *machine);
 void copies_deliver(struct copies_world *world);
 

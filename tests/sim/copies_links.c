@@ -91,8 +91,6 @@ static enum peer_ruling copies_claim(struct copies_world *world, struct copies_m
         .heard_ns = link->heard_ns};
     if (process->core)
         claim.claimant.log.end = records_log_end(process->core);
-    if (judge->disk.is_old || claimant->disk.is_old)
-        claim.claimant.log = (struct peer_log){0};
     const bool is_ranked = RAFT_MUTANT(COPY_RANKED) && address == judge->disk.file[name] &&
                            process->raft_id == link->seat.member_id;
     const enum peer_ruling ruling =
@@ -250,8 +248,6 @@ static enum peer_verdict copies_admit(struct copies_world *world, struct copies_
     if (!leader->process.leads)
         return leader->process.leader != RAFT_NONE ? PEER_VERDICT_ASK_LEADER
                                                    : PEER_VERDICT_NO_LEADER;
-    if (copies_is_cut_off(&leader->process, &leader->process.links[name]))
-        return PEER_VERDICT_OLD;
     if (member->id == asker->process.raft_id)
         return PEER_VERDICT_ACCEPTED;
     if (!leader->process.is_committed)

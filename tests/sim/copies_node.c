@@ -10,7 +10,6 @@
 struct copies_input { /* what a step may append */
     const struct copies_entry *received;
     const struct copies_members *details;
-    bool raises;
 };
 
 static struct raft_entry copies_describe(const struct copies_entry *entry)
@@ -48,21 +47,10 @@ static const struct copies_entry *copies_append(struct copies_world *world,
                                    .members = log->members,
                                    .is_config = update->append_kind == RAFT_APPEND_CONFIG,
                                    .is_command = update->append_kind == RAFT_APPEND_PROPOSED};
-    entry->is_raised = log->is_raised || (entry->is_command && input->raises);
-    world->is_raised |= entry->is_raised;
     if (entry->is_config)
         entry->members =
             copies_select(world, input->details ? input->details : log->members, update->config);
     return entry;
-}
-
-/* As members/level.h does. */
-bool copies_is_cut_off(const struct copies_process *process, const struct copies_link *link)
-{
-    bool has_records = false;
-    for (uint32_t name = 0; name < COPIES_NAMES; name++)
-        has_records |= process->log->members->named[name].record.run != 0;
-    return has_records && link->holder.log.intent == PEER_INTENT_UNKNOWN;
 }
 
 static void copies_send(struct copies_world *world, struct copies_machine *from,
@@ -72,10 +60,6 @@ static void copies_send(struct copies_world *world, struct copies_machine *from,
         const struct copies_link *link = &from->process.links[name];
         if (link->out == 0 || link->holder.raft_id != raft->to)
             continue;
-        if (copies_is_cut_off(&from->process, link)) {
-            SIM_MARK(world->sim, copy_too_old);
-            continue;
-        }
         CHECK(world->queued < COPIES_QUEUE);
         struct copies_message *message = &world->queue[world->queued++];
         *message = (struct copies_message){.raft = *raft,
@@ -167,10 +151,7 @@ static void copies_receive(struct copies_world *world, struct copies_message *me
         !copies_reaches(world, message->from, message->to))
         return;
     link->heard_ns = world->now_ns;
-    if (copies_is_cut_off(process, link))
-        return;
-    if (message->last && (message->to->lag_ns > world->now_ns ||
-                          (message->to->disk.is_old && message->last->is_raised)))
+    if (message->last && message->to->lag_ns > world->now_ns)
         return;
     copies_judge_message(world, message);
     if (copies_abstains(world, message->to, &message->raft)) {
@@ -242,33 +223,23 @@ static bool copies_renew_member(struct copies_world *world, const struct copies_
     } else {
         return false;
     }
-    const bool keeps_records = copies_entry_at(process->log, process->commit)->is_raised;
-    return (keeps_records &&
-            records_renew(&process->records, process->core, &follower, &member->record)) ||
+    return records_renew(&process->records, process->core, &follower, &member->record) ||
            member->address != logged;
 }
 
 static void copies_lead(struct copies_world *world, struct copies_machine *leader)
 {
-    static const uint32_t bytes = SIM_ENTRY_BYTES;
     const struct copies_process *process = &leader->process;
     struct copies_members details = *process->log->members;
-    bool is_due = false, raises = !process->log->is_raised && !leader->disk.is_old;
-    for (uint32_t name = 0; name < world->names; name++) {
-        const struct copies_link *link = &process->links[name];
-        is_due |= copies_renew_member(world, leader, &details.named[name], link);
-        raises &= name == leader->disk.name ||
-                  (link->out != 0 && link->holder.log.intent != PEER_INTENT_UNKNOWN);
-    }
+    bool is_due = false;
+    for (uint32_t name = 0; name < world->names; name++)
+        is_due |= copies_renew_member(world, leader, &details.named[name], &process->links[name]);
     const struct raft_event renew = {.kind = RAFT_EVENT_CHANGE,
                                      .change = {RAFT_CHANGE_RENEW, details.config.members[0].id}};
-    const struct raft_event propose = {.kind = RAFT_EVENT_PROPOSE, .propose = {1, &bytes, 0}};
     if (is_due) {
         SIM_MARK(world->sim, records_renewed);
         copies_step_with(world, leader, renew, (struct copies_input){.details = &details});
     }
-    if (raises)
-        copies_step_with(world, leader, propose, (struct copies_input){.raises = true});
 }
 
 /* ---- time ---- */
@@ -307,8 +278,12 @@ void copies_node_tick(struct copies_world *world, struct copies_machine *machine
             world, machine,
             (struct raft_event){.kind = RAFT_EVENT_APPLIED, .applied_index = process->commit});
     }
-    if (disk->accepts_loss && records_has_caught_up(process->core, process->leader, process->term))
+    if (disk->accepts_loss &&
+        records_has_caught_up(process->core, process->leader, process->term)) {
         disk->accepts_loss = false;
+        process->reported = (struct peer_log){.intent = PEER_INTENT_TAKE_PART,
+                                              .start = records_log_end(process->core)};
+    }
     if (process->deadline_ns <= world->now_ns)
         copies_step(world, machine, (struct raft_event){.kind = RAFT_EVENT_TIME});
     if (process->leader == RAFT_NONE || process->second_ns > world->now_ns)
@@ -347,6 +322,7 @@ static void copies_load(struct copies_world *world, struct copies_machine *machi
     process->reported = (struct peer_log){.intent = disk->accepts_loss ? PEER_INTENT_ACCEPT_LOSS
                                                                        : PEER_INTENT_TAKE_PART,
                                           .start = records_log_end(process->core)};
+    process->start = process->reported.start;
     abstention_begin(&process->abstention, world->now_ns, COPIES_TIMEOUT_NS);
     copies_step(world, machine, (struct raft_event){.kind = RAFT_EVENT_START});
 }
@@ -378,10 +354,10 @@ void copies_start(struct copies_world *world, struct copies_machine *machine)
                                        .raft_id = disk->raft_id,
                                        .started_ns = world->now_ns,
                                        .log = disk->log};
-    COPIES_TRACE(world, "machine %u starts as name %u, id %lu, run %lu, at %lu/%lu, origin %d%s%s",
+    COPIES_TRACE(world, "machine %u starts as name %u, id %lu, run %lu, at %lu/%lu, origin %d%s",
                  copies_address(world, machine), disk->name, disk->raft_id, process->start_id,
                  disk->log->id.index, disk->log->id.term, (int)disk->origin,
-                 disk->is_lost ? ", lost" : "", disk->is_old ? ", old" : "");
+                 disk->is_lost ? ", lost" : "");
     copies_forget_links(world, machine);
     if (!disk->is_lost) {
         copies_load(world, machine);
@@ -417,7 +393,6 @@ void copies_wipe(struct copies_world *world, struct copies_machine *machine, uin
     machine->disk = (struct copies_disk){.name = name,
                                          .raft_id = ++world->last_id,
                                          .log = world->entries,
-                                         .committed = world->entries,
-                                         .is_old = machine->disk.is_old && !world->is_raised};
+                                         .committed = world->entries};
     memcpy(machine->disk.file, world->homes, sizeof(world->homes));
 }

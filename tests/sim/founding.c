@@ -84,6 +84,11 @@ struct peer *peers_next(const struct peers *peers, const struct peer *peer)
     return next < peers->count ? (struct peer *)&peers->list[next] : NULL;
 }
 
+const struct peer *peers_too_old(const struct peers *)
+{
+    return nullptr;
+}
+
 struct peer *peers_by_name(const struct peers *peers, struct slice name)
 {
     struct peer *peer = peers_next(peers, NULL);

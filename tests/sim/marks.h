@@ -53,7 +53,6 @@
     X(copy_refused, "second processes with a member's raft id that were refused")                  \
     X(copy_outdated, "processes that gave up because a peer called them outdated")                 \
     X(copy_rejoined, "... and that rejoined at the member's address")                              \
-    X(copy_too_old, "messages kept from a process of an earlier release")                          \
     X(run_displaced, "recorded runs that a peer called outdated")                                  \
     X(run_reverted, "runs that were put back with their memory")                                   \
     X(vote_abstained, "votes and requests that a process kept from its core")                      \
@@ -63,7 +62,6 @@
     X(loss_accepted, "outdated majorities that the operator let vote")                             \
     X(member_moved, "members that were moved to another machine")                                  \
     X(move_missed, "... whose retired machines met only nodes that had missed it")                 \
-    X(release_went_back, "nodes that returned to the earlier release")                             \
     X(write_torn, "crashes that kept a part of a write")                                           \
     X(old_suffix_back, "crashes that brought overridden entries back")                             \
     X(vote_in_grace, "votes asked of a node that has just started")                                \

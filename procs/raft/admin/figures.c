@@ -1,8 +1,6 @@
 /* figures.c - collects the members' figures for operators. */
 #include "procs/raft/admin/figures.h"
 
-#include "base/version.h"
-
 /* ---- known figures ---- */
 
 /* Also frees slots for new members. */
@@ -49,17 +47,11 @@ void figures_read(struct figures *figures, struct slice name, struct msg_figures
 
 /* ---- messages ---- */
 
-static void figures_send(const struct peer_figures *what, struct peer *peer)
-{
-    if (peer_info(peer)->level >= PEER_REPORTS_LEVEL)
-        (void)peer_send_figures(peer, what); /* if this is lost, the next report repeats them */
-}
-
 void figures_send_own(const struct figures *figures, struct peer *leader)
 {
     struct peer_figures own = {.count = 1, .list = {{.id = figures->group->raft_id}}};
     figures->read_own(figures->arg, &own.list[0].figures);
-    figures_send(&own, leader);
+    (void)peer_send_figures(leader, &own); /* if this is lost, the next report repeats them */
 }
 
 void figures_send_all(struct figures *figures, struct peer *peer)
@@ -71,7 +63,7 @@ void figures_send_all(struct figures *figures, struct peer *peer)
     struct peer_figures_of *own = &all.list[all.count++];
     own->id = figures->group->raft_id;
     figures->read_own(figures->arg, &own->figures);
-    figures_send(&all, peer);
+    (void)peer_send_figures(peer, &all);
 }
 
 void figures_on_message(struct figures *figures, struct unpack *body)

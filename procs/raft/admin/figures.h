@@ -3,7 +3,7 @@
  *
  * Each node knows its own. A follower sends them to the leader once a second, and gets those of all
  * members when it asks the leader for the status of the cluster. Figures that are older than
- * FIGURES_KEPT_NS are unknown, and so are those of nodes of level 0.
+ * FIGURES_KEPT_NS are unknown.
  */
 #ifndef INSI_RAFT_FIGURES_H
 #define INSI_RAFT_FIGURES_H

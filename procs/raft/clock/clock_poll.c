@@ -69,7 +69,7 @@ bool clock_poll_decide(const struct clock_poll *poll, const struct clock_report 
                        int64_t *offset_ns)
 {
     int64_t guesses[LIMIT_NODES + 1] = {own->offset_ns};
-    uint32_t guess_count = 1, heard = 1;
+    uint32_t guess_count = 1;
     bool is_complete = true;
     const struct clock_report *best = clock_poll_best(poll, own);
     *offset_ns = best->offset_ns;
@@ -78,7 +78,6 @@ bool clock_poll_decide(const struct clock_poll *poll, const struct clock_report 
     for (uint32_t i = 0; i < count; i++) {
         uint32_t place = clock_poll_place(poll, others[i].id);
         bool has_reported = place < poll->count;
-        heard += has_reported || others[i].is_mute;
         is_complete &= has_reported || !others[i].can_answer;
         if (has_reported)
             guesses[guess_count++] = poll->reports[place].offset_ns;
@@ -88,5 +87,5 @@ bool clock_poll_decide(const struct clock_poll *poll, const struct clock_report 
     if (best->source == CLOCK_REMEMBERED)
         return true;
     *offset_ns = clock_poll_median(guesses, guess_count);
-    return heard > (count + 1) / 2;
+    return guess_count > (count + 1) / 2;
 }

@@ -11,8 +11,7 @@
  *      decides: deadlines then come late rather than early.
  *   4. Rules 2 and 3 decide only after a moment in which the other nodes can answer.
  *
- * Nodes of level 0 answer only while they lead. They count towards the majority of rule 3, because
- * waiting for them would be in vain. Pure: times are passed in.
+ * Pure: times are passed in.
  */
 #ifndef INSI_RAFT_CLOCK_POLL_H
 #define INSI_RAFT_CLOCK_POLL_H
@@ -36,8 +35,7 @@ struct clock_poll { /* zeroed before first use */
 
 struct clock_voter { /* another voter */
     uint64_t id;
-    bool can_answer; /* it is connected, and of level 1 or higher */
-    bool is_mute;    /* connected, but of level 0: it answers only while it leads */
+    bool can_answer; /* it is connected */
 };
 
 /* Keeps the best report of each node, but no guess that a later one contradicts. */

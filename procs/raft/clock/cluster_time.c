@@ -4,7 +4,6 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/log.h"
-#include "base/version.h"
 
 #define TIME_CHECK_NS NS_PER_S
 
@@ -51,22 +50,16 @@ static int64_t cluster_time_now_ns(const struct cluster_time *time)
 
 /* ---- requests ---- */
 
-static bool cluster_time_understands(const struct peer *peer)
-{
-    return peer_info(peer)->level >= PEER_TIME_LEVEL;
-}
-
 /* Only nodes of the same cluster exchange the time. */
 static bool cluster_time_is_ours(const struct cluster_time *time, const struct peer *peer)
 {
     return group_has_cluster(time->group) && group_is_of(time->group, peer_info(peer)->cluster);
 }
 
-/* Nodes of level 0 answer only while they lead. Disconnected nodes are asked when they connect. */
+/* Disconnected nodes are asked when they connect. */
 static void cluster_time_ask_peer(const struct cluster_time *time, struct peer *peer)
 {
-    if (cluster_time_is_ours(time, peer) &&
-        (cluster_time_understands(peer) || peer_info(peer)->id == time->group->leader))
+    if (cluster_time_is_ours(time, peer))
         (void)peer_send_clock_ask(peer, clock_boot_ns());
 }
 
@@ -91,7 +84,7 @@ static void cluster_time_send_date(struct cluster_time *time)
     if (!cluster_date_is_news(&time->date))
         return;
     for (struct peer *peer = NULL; (peer = peers_next(time->options.peers, peer));)
-        if (cluster_time_understands(peer) && cluster_time_is_ours(time, peer))
+        if (cluster_time_is_ours(time, peer))
             cluster_time_report(time, peer, 0);
 }
 
@@ -153,9 +146,7 @@ static void cluster_time_poll(const struct cluster_time *time, struct clock_elec
         const struct peer *peer = peers_by_id(time->options.peers, member->id);
         bool is_there = peer && (peer_info(peer)->is_up || peer_info(peer)->is_heard);
         electorate->others[electorate->count++] =
-            (struct clock_voter){.id = member->id,
-                                 .can_answer = is_there && cluster_time_understands(peer),
-                                 .is_mute = is_there && !cluster_time_understands(peer)};
+            (struct clock_voter){.id = member->id, .can_answer = is_there};
     }
 }
 
@@ -248,21 +239,15 @@ static void cluster_time_report(struct cluster_time *time, struct peer *to, uint
 
 static void cluster_time_on_ask(struct cluster_time *time, struct peer *from, struct unpack *body)
 {
-    struct peer_clock clock;
-    if (peer_id_decode(&clock.asked_ns, body) != 0)
-        return;
-    if (cluster_time_understands(from)) {
-        cluster_time_report(time, from, clock.asked_ns);
-    } else if (group_leads(time->group) && cluster_time_is_known(time)) {
-        clock.cluster_ns = (uint64_t)cluster_time_now_ns(time);
-        (void)peer_send_clock_answer(from, &clock);
-    }
+    uint64_t asked_ns;
+    if (peer_id_decode(&asked_ns, body) == 0)
+        cluster_time_report(time, from, asked_ns);
 }
 
 void cluster_time_ask(struct cluster_time *time, struct peer *leader)
 {
     (void)peer_send_clock_ask(leader, clock_boot_ns());
-    if (cluster_time_understands(leader) && cluster_time_is_known(time))
+    if (cluster_time_is_known(time))
         cluster_time_report(time, leader, 0);
 }
 
@@ -279,17 +264,6 @@ static void cluster_time_on_answer(struct cluster_time *time, struct peer *from,
     if (group_leads(time->group) && !cluster_time_is_known(time))
         cluster_time_decide(time);
     cluster_time_show(time);
-}
-
-static void cluster_time_on_clock_answer(struct cluster_time *time, struct peer *from,
-                                         struct unpack *body)
-{
-    struct peer_clock clock;
-    if (peer_clock_answer_decode(&clock, body) != 0)
-        return;
-    const struct clock_answer answer = {peer_info(from)->id, CLOCK_FOLLOWED, clock.asked_ns,
-                                        clock.cluster_ns};
-    cluster_time_on_answer(time, from, &answer, body);
 }
 
 static void cluster_time_on_time(struct cluster_time *time, struct peer *from, struct unpack *body)
@@ -314,8 +288,6 @@ void cluster_time_on_message(struct cluster_time *time, struct peer *from, enum 
 {
     if (number == PEER_CLOCK_ASK)
         cluster_time_on_ask(time, from, body);
-    else if (number == PEER_CLOCK_ANSWER)
-        cluster_time_on_clock_answer(time, from, body);
     else
         cluster_time_on_time(time, from, body);
 }

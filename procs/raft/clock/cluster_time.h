@@ -66,7 +66,7 @@ void cluster_time_on_peer(struct cluster_time *time, struct peer *peer);
 void cluster_time_ask(struct cluster_time *time, struct peer *leader);
 /* At the end of each turn. Works only once a second. */
 void cluster_time_check(struct cluster_time *time);
-/* CLOCK_ASK, CLOCK_ANSWER or TIME. The body is consumed or refused. */
+/* CLOCK_ASK or TIME. The body is consumed or refused. */
 void cluster_time_on_message(struct cluster_time *time, struct peer *from, enum peer_message number,
                              struct unpack *body);
 

@@ -10,6 +10,7 @@
 #include "procs/raft/diagnose/aside.h"
 #include "procs/raft/diagnose/diagnosis.h"
 #include "procs/raft/members/found_once.h"
+#include "procs/raft/peers/peers.h"
 #include "procs/raft/recovery/inquiry.h"
 
 #define RESOLVE_REPORT_BYTES (64u << 10)
@@ -53,6 +54,7 @@ static const char *resolve_objection_to_loss(const struct process *process, bool
         [INQUIRY_NO_ANSWER] = "cannot learn whether the other nodes have a leader: one of them "
                               "runs, but its answer did not arrive. Check that they can reach this "
                               "node's raft address",
+        [INQUIRY_TOO_OLD] = "cannot ask another node whether it has a leader: " PEERS_TOO_OLD,
         [INQUIRY_NOT_ASKED] = "cannot ask the other nodes whether they have a leader. Check that "
                               "this node can listen at its raftBinding, and read its certificates",
         [INQUIRY_LEADER] = "would endanger writes that the other nodes have: they have a leader, "

@@ -16,7 +16,7 @@ static bool founding_leaves_it_to_us(const struct founding *founding,
                                      const struct peer_join_answer *answer)
 {
     return answer->verdict != PEER_VERDICT_WAIT &&
-           (answer->leader.len == 0 || slice_equal(answer->leader, slice_text(founding->node)));
+           slice_equal(answer->leader, slice_text(founding->node));
 }
 
 static void founding_log_dispute(struct founding *founding, const struct peer *from,
@@ -96,7 +96,7 @@ uint64_t founding_missing(const struct founding *founding, uint64_t now_ns)
 
 bool founding_is_due(const struct founding *founding, uint64_t now_ns)
 {
-    if ((!founding->is_default && !founding->is_forced) ||
+    if ((!founding->is_default && !founding->is_forced) || peers_too_old(founding->peers) ||
         (founding_member(founding) && !RAFT_MUTANT(FOUND_BESIDE)))
         return false;
     if (founding->is_default && founding_missing(founding, now_ns) == 0)

@@ -5,7 +5,8 @@
  *   2. A node that was started with --found founds one after FOUNDING_GRACE_NS, together with the
  *      nodes that answer.
  *   3. Neither founds a cluster while it knows a node that belongs to one. Every frame of a peer
- *      names the peer's cluster, and a node reads its disk before it talks to others.
+ *      names the peer's cluster, and a node reads its disk before it talks to others. A node whose
+ *      release is too old to be asked may belong to one, too.
  *   4. If several nodes want to found one, --found goes before defaultLeader, then the smaller
  *      name.
  *   5. A node that misses its log agrees to no other founder, because its maps may be the last
@@ -53,7 +54,7 @@ const struct peer *founding_member(const struct founding *founding);
 uint64_t founding_missing(const struct founding *founding, uint64_t now_ns);
 
 /* This node's own answer to JOIN while it belongs to no cluster: the verdict, and as leader the
- * node that should found a cluster. Nodes of level 0 send no name there and ignore it. */
+ * node that should found a cluster. */
 void founding_answer(const struct founding *founding, struct peer_join_answer *answer);
 
 #endif

@@ -267,7 +267,8 @@ static void joining_log_missing(struct joining *joining)
         return;
     joining->logged_ns = now_ns;
     joining->logged_missing = missing;
-    missing_describe(text, joining->options.config, missing);
+    missing_describe(text, joining->options.config, missing,
+                     peers_are_refused(joining->options.peers));
     joining_blame_dns(joining, text);
     LOG_WARN("founding_waits", LOG_STR("reason", text));
 }

@@ -4,9 +4,10 @@
  *   1. An entry raises the level (ipc/entry.h). The log is at the new level from that entry on. The
  *      cluster is at it when the entry is committed. Snapshots store the level of their state.
  *   2. The leader proposes to raise the level to the lowest one that its members know, when it
- *      begins to lead and then once a second. It does not count on members that are not connected
- *      now: they may come back with any release. It also counts connected nodes that belong to no
- *      cluster: they are about to join, and a higher level would keep them out.
+ *      begins to lead and then once a second. A member that is not connected counts as
+ *      INSI_LOWEST_LEVEL, because it may come back with any release that peers accept. The leader
+ *      also counts connected nodes that belong to no cluster: they are about to join, and a higher
+ *      level would keep them out.
  *   3. Nodes disconnect peers that do not know the cluster's level (peers_set_level). The leader
  *      also disconnects peers that do not know the level that its log will raise the cluster to.
  *   4. If the log was cut and its snapshot is lost, the level is not known until a worker reports

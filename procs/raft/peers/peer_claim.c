@@ -20,11 +20,9 @@ bool peer_claim_is_outdated(const struct peer_seat *seat, const struct peer_proc
            !RAFT_MUTANT(MIN_END_IGNORED);
 }
 
-/* A release that reports no log is too old for a cluster with records (members/level.h). */
 bool peer_claim_may_be_member(const struct peer_seat *seat, const struct peer_process *process)
 {
     return process->raft_id == seat->member_id && process->log.intent != PEER_INTENT_REJOIN &&
-           (process->log.intent != PEER_INTENT_UNKNOWN || seat->record.run == 0) &&
            !peer_claim_is_outdated(seat, process);
 }
 
@@ -36,9 +34,8 @@ static enum peer_ruling peer_claim_accept(struct peer_seat *seat, const struct p
         *rival = (struct peer_rival){.state = PEER_RIVAL_NONE};
     } else if (rival->state != PEER_RIVAL_NONE && claim->was_dialed &&
                peer_claim_may_be_member(seat, claimant)) {
-        const bool is_known = claimant->log.intent != PEER_INTENT_UNKNOWN;
         rival->state = PEER_RIVAL_REFUTED; /* rule 4 */
-        rival->member_end = is_known ? claimant->log.end : rival->process.log.end;
+        rival->member_end = claimant->log.end;
     }
     return PEER_RULING_ACCEPT;
 }
@@ -161,11 +158,10 @@ enum peer_ruling peer_claim_judge(struct peer_seat *seat, const struct peer_clai
     return ruling;
 }
 
-/* An earlier release reports no log, so nothing is known to be newer than its. */
 struct wal_entry_id peer_claim_newer_rival(const struct peer_seat *seat,
                                            const struct peer_process *holder, uint64_t now_ns)
 {
-    const bool is_newer = peer_claim_takes_part(holder) && peer_claim_may_be_member(seat, holder) &&
+    const bool is_newer = peer_claim_may_be_member(seat, holder) &&
                           peer_claim_is_recent(seat->waiting_ns, now_ns) &&
                           wal_entry_id_is_before(holder->log.end, seat->waiting_end);
     return is_newer ? seat->waiting_end : (struct wal_entry_id){0};

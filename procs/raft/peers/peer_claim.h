@@ -7,6 +7,7 @@
  *
  *   1. The recorded run is accepted. Any other process with the member's raft id is *outdated* if
  *      its log ended before min_log_end at its start, unless the operator has accepted that loss.
+ *      The acceptance ends when the process has caught up, which counts as its start from then on.
  *   2. A process that asks to rejoin may be outdated. It is heard only at the member's *home*,
  *      the address in the log. Elsewhere it neither holds the name, nor gets a new raft id.
  *   3. A process at an unexpected address waits until the member's known addresses were dialed in
@@ -48,7 +49,7 @@
 #define PEER_CLAIM_SILENCE_NS (3 * NS_PER_S) /* a process that runs is heard within this time */
 
 enum peer_intent {
-    PEER_INTENT_UNKNOWN, /* one of the two releases does not know RECORDS_LEVEL */
+    PEER_INTENT_NONE, /* there is no process; no node sends this */
     PEER_INTENT_TAKE_PART,
     PEER_INTENT_ACCEPT_LOSS, /* it takes part, although its log may lack acknowledged entries */
     PEER_INTENT_REJOIN       /* it opens no log (rejoin/rejoin.h) */

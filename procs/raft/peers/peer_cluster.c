@@ -46,13 +46,6 @@ static void peer_space_fields(const struct fields *fields, uint32_t *lacks)
 FIELDS_OF_VALUE(peer_space, uint32_t, lacks)
 PEER_SEND(space, PEER_SPACE, peer_space_pack, uint32_t, lacks)
 
-static void peer_disk_fields(const struct fields *fields, bool *is_full)
-{
-    field_bool(fields, is_full);
-}
-FIELDS_OF_VALUE(peer_disk, bool, is_full)
-PEER_SEND(disk, PEER_DISK, peer_disk_pack, bool, is_full)
-
 static void peer_limits_fields(const struct fields *fields, struct peer_limits *limits)
 {
     field_list(fields, &limits->count, 2, RAFT_MEMBERS_MAX);
@@ -160,16 +153,9 @@ PEER_SEND(figures, PEER_FIGURES, peer_figures_pack, const struct peer_figures *,
 
 /* ---- the cluster clock ---- */
 
-static void peer_clock_answer_fields(const struct fields *fields, struct peer_clock *clock)
-{
-    field_u64(fields, &clock->asked_ns);
-    field_u64(fields, &clock->cluster_ns);
-}
-FIELDS_BOTH_WAYS(peer_clock_answer, struct peer_clock, clock)
 PEER_SEND(delay, PEER_DELAY, peer_id_pack, uint64_t, delay_ns)
 PEER_SEND(conflict, PEER_CONFLICT, peer_id_pack, uint64_t, index)
 PEER_SEND(clock_ask, PEER_CLOCK_ASK, peer_id_pack, uint64_t, asked_ns)
-PEER_SEND(clock_answer, PEER_CLOCK_ANSWER, peer_clock_answer_pack, const struct peer_clock *, clock)
 
 static void peer_time_fields(const struct fields *fields, struct peer_time *time)
 {

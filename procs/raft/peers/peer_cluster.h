@@ -33,13 +33,10 @@ int peer_send_forward_refused(struct peer *peer, const struct peer_forward_refus
 int peer_send_forward_again(struct peer *peer);
 
 /* What a follower has no space for (enum space_lack of cluster_space.h). The leader refuses that in
- * the meantime. A leader of level 0 knows only DISK, and then accepts no proposals at all. */
+ * the meantime. */
 void peer_space_pack(struct pack *pack, uint32_t lacks);
 int peer_space_decode(uint32_t *lacks, struct unpack *body);
 int peer_send_space(struct peer *peer, uint32_t lacks);
-void peer_disk_pack(struct pack *pack, bool is_full);
-int peer_disk_decode(bool *is_full, struct unpack *body);
-int peer_send_disk(struct peer *peer, bool is_full);
 
 /* The limit of cache and queues for each member (cache_limits.h). */
 struct peer_limits {
@@ -82,7 +79,7 @@ enum peer_verdict {
     PEER_VERDICT_FOREIGN,    /* you belong to another cluster */
     PEER_VERDICT_NAME_TAKEN, /* another running node has your name */
     PEER_VERDICT_FULL,       /* the cluster has as many members as possible */
-    PEER_VERDICT_OLD         /* your release does not know the cluster's level; from level 1 on */
+    PEER_VERDICT_OLD         /* your release does not know the cluster's level */
 };
 #define PEER_VERDICTS 10
 
@@ -154,16 +151,7 @@ int peer_send_figures(struct peer *peer, const struct peer_figures *figures);
 
 /* ---- the cluster clock ---- */
 
-struct peer_clock {
-    uint64_t asked_ns;   /* boot time of the node that asks, at its request */
-    uint64_t cluster_ns; /* ANSWER: cluster time at the leader when it answered */
-};
-void peer_clock_answer_pack(struct pack *pack, const struct peer_clock *clock);
-int peer_clock_answer_decode(struct peer_clock *clock, struct unpack *body);
-int peer_send_clock_answer(struct peer *peer, const struct peer_clock *clock);
-/* CLOCK_ASK has only asked_ns: peer_id_pack, peer_id_decode. A leader of level 0 answers with
- * CLOCK_ANSWER, any node of a higher level with TIME. Nodes of level 0 get CLOCK_ANSWER, and only
- * from their leader. */
+/* CLOCK_ASK has only the boot time of the node that asks: peer_id_pack. The answer is TIME. */
 int peer_send_clock_ask(struct peer *peer, uint64_t asked_ns);
 
 /* How well a node knows cluster time, in ascending order. The numbers travel between nodes. */

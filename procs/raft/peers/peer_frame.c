@@ -14,7 +14,7 @@ enum {
     PEER_AT_VERSION = 0,
     PEER_AT_GROUP = 4,
     PEER_AT_DIRECTION = 8,
-    PEER_AT_LEVEL = 12, /* nodes of level 0 send zeros here, and ignore what they receive */
+    PEER_AT_LEVEL = 12,
     PEER_AT_CLUSTER = 16,
     PEER_AT_SENDER = 32,
     PEER_AT_RECEIVER = 40,

@@ -49,8 +49,8 @@ struct peer_head {
 /* The key that authenticates all frames of a cluster. The caller frees it. */
 struct hash_key *peer_frame_key(const char *instance_secret);
 
-/* level: the highest that the listener knows. Releases below RECORDS_LEVEL send 0, and ignore it.
- * It is not authentic, so it only tells the dialer what the listener will expect. */
+/* level: the highest that the listener knows. Releases before 0.9.0 send 0. It is not authentic, so
+ * it can only make the dialer give up. */
 void peer_encode_greeting(uint8_t out[PEER_GREETING_BYTES], const uint8_t nonce[PEER_NONCE_BYTES],
                           uint32_t level);
 /* E_INVALID: not a greeting. E_VERSION: it has another version, which is in *version. */

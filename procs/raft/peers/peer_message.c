@@ -94,7 +94,7 @@ FIELDS_BOTH_WAYS(peer_hello, struct peer_hello, hello)
 static void peer_log_fields(const struct fields *fields, struct peer_log *log)
 {
     field_enum(fields, &log->intent, PEER_INTENTS);
-    fields_refuse_unless(fields, log->intent != PEER_INTENT_UNKNOWN);
+    fields_refuse_unless(fields, log->intent != PEER_INTENT_NONE);
     field_u64(fields, &log->start.index);
     field_u64(fields, &log->start.term);
     field_u64(fields, &log->end.index);
@@ -102,8 +102,22 @@ static void peer_log_fields(const struct fields *fields, struct peer_log *log)
 }
 FIELDS_BOTH_WAYS(peer_log, struct peer_log, log)
 
-int peer_hello_open(struct peer_hello *hello, struct slice messages, enum peer_message number,
-                    bool has_log)
+void peer_hello_append(struct buf *out, const struct peer_hello *hello, enum peer_message number)
+{
+    struct pack pack;
+    size_t begin = out->len;
+    peer_message_begin(out, &pack, number);
+    (number == PEER_HELLO ? peer_hello_pack : peer_welcome_pack)(&pack, hello);
+    CHECK(pack_result(&pack) == 0);
+    peer_message_end(out, begin);
+    begin = out->len;
+    peer_message_begin(out, &pack, PEER_LOG);
+    peer_log_pack(&pack, &hello->log);
+    CHECK(pack_result(&pack) == 0);
+    peer_message_end(out, begin);
+}
+
+int peer_hello_open(struct peer_hello *hello, struct slice messages, enum peer_message number)
 {
     struct unpack frame, body;
     *hello = (struct peer_hello){0};
@@ -111,7 +125,7 @@ int peer_hello_open(struct peer_hello *hello, struct slice messages, enum peer_m
     peer_message_take(&frame, number, &body);
     int error =
         number == PEER_HELLO ? peer_hello_decode(hello, &body) : peer_welcome_decode(hello, &body);
-    if (error == 0 && has_log) {
+    if (error == 0) {
         peer_message_take(&frame, PEER_LOG, &body);
         error = peer_log_decode(&hello->log, &body);
     }

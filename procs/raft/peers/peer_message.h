@@ -17,11 +17,11 @@
 #include "procs/raft/wal/members.h"
 
 /* X(name, number, elements, who). ANYBODY: also from a node that belongs to no cluster or to
- * another one. MEMBER: only from a node of this node's cluster. */
+ * another one. MEMBER: only from a node of this node's cluster. 22 and 51 are retired. */
 #define PEER_MESSAGE_LIST(X)                                                                       \
     X(HELLO, 1, 5, ANYBODY)                                                                        \
     X(WELCOME, 2, 4, ANYBODY)                                                                      \
-    X(LOG, 3, 5, ANYBODY) /* after those two, between peers of level 8 */                          \
+    X(LOG, 3, 5, ANYBODY) /* after each of those two */                                            \
     X(VOTE, 10, 8, MEMBER)                                                                         \
     X(VOTE_REPLY, 11, 4, MEMBER)                                                                   \
     X(APPEND, 12, 10, MEMBER)                                                                      \
@@ -31,13 +31,12 @@
     X(READ_REPLY, 16, 3, MEMBER)                                                                   \
     X(FORWARD, 20, 2, MEMBER)                                                                      \
     X(FORWARD_REFUSED, 21, 3, MEMBER)                                                              \
-    X(DISK, 22, 1, MEMBER)                                                                         \
     X(FORWARD_AGAIN, 23, 0, MEMBER)                                                                \
-    X(SPACE, 24, 1, MEMBER)    /* to peers of level 1 */                                           \
-    X(LIMITS, 25, 1, MEMBER)   /* to peers of level 1 */                                           \
-    X(DELAY, 26, 1, MEMBER)    /* to peers of level 6 */                                           \
-    X(CONFLICT, 27, 1, MEMBER) /* to peers of level 7 */                                           \
-    X(RIVAL, 28, 2, MEMBER)    /* to peers of level 8 */                                           \
+    X(SPACE, 24, 1, MEMBER)                                                                        \
+    X(LIMITS, 25, 1, MEMBER)                                                                       \
+    X(DELAY, 26, 1, MEMBER)                                                                        \
+    X(CONFLICT, 27, 1, MEMBER)                                                                     \
+    X(RIVAL, 28, 2, MEMBER)                                                                        \
     X(JOIN, 30, 1, ANYBODY)                                                                        \
     X(JOIN_ANSWER, 31, 4, ANYBODY)                                                                 \
     X(INVITE, 32, 0, ANYBODY)                                                                      \
@@ -46,11 +45,10 @@
     X(STATUS_ANSWER, 41, 4, MEMBER)                                                                \
     X(CHANGE, 42, 4, MEMBER)                                                                       \
     X(CHANGE_ANSWER, 43, 3, MEMBER)                                                                \
-    X(RELEASE, 44, 1, ANYBODY) /* from level 1 on */                                               \
-    X(FIGURES, 45, 1, MEMBER)  /* to peers of level 1 */                                           \
+    X(RELEASE, 44, 1, ANYBODY)                                                                     \
+    X(FIGURES, 45, 1, MEMBER)                                                                      \
     X(CLOCK_ASK, 50, 1, MEMBER)                                                                    \
-    X(CLOCK_ANSWER, 51, 2, MEMBER)                                                                 \
-    X(TIME, 52, 4, MEMBER) /* from level 1 on */                                                   \
+    X(TIME, 52, 4, MEMBER)                                                                         \
     X(SNAPSHOT_OFFER, 60, 3, MEMBER)                                                               \
     X(SNAPSHOT_CHUNK, 61, 3, MEMBER)                                                               \
     X(SNAPSHOT_ACK, 62, 2, MEMBER)                                                                 \
@@ -90,10 +88,10 @@ void peer_welcome_pack(struct pack *pack, const struct peer_hello *hello);
 int peer_welcome_decode(struct peer_hello *hello, struct unpack *body);
 void peer_log_pack(struct pack *pack, const struct peer_log *log);
 int peer_log_decode(struct peer_log *log, struct unpack *body);
-/* Decodes the messages of a first frame: HELLO or WELCOME, and LOG if has_log. E_INVALID, or
- * another error of decoding. */
-int peer_hello_open(struct peer_hello *hello, struct slice messages, enum peer_message number,
-                    bool has_log);
+/* The messages of a first frame: HELLO or WELCOME, and LOG. E_INVALID, or another error of
+ * decoding. */
+void peer_hello_append(struct buf *out, const struct peer_hello *hello, enum peer_message number);
+int peer_hello_open(struct peer_hello *hello, struct slice messages, enum peer_message number);
 
 /* ---- the core's messages (core/raft.h), except APPEND (peer_append.h) ---- */
 

@@ -9,7 +9,6 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/version.h"
 #include "procs/raft/peers/peers_private.h"
 
 #define SEND_COPY_BYTES 4096 /* smaller frames are copied, and the buffer is kept */
@@ -75,7 +74,7 @@ static void peer_out_seal(struct peer *peer)
     head.receiver = peer->info.id;
     memcpy(head.nonce, out->nonce, sizeof(head.nonce));
     head.number = ++out->number;
-    head.has_gmac = out->phase == PEER_PHASE_OPEN && peer->info.level >= PEER_GMAC_LEVEL;
+    head.has_gmac = out->phase == PEER_PHASE_OPEN;
     peer_frame_seal(&out->open, peer->peers->key, &head);
 }
 

@@ -2,7 +2,6 @@
 #include "procs/raft/space/cache_limits.h"
 
 #include "base/log.h"
-#include "base/version.h"
 
 void cache_limits_init(struct cache_limits *limits, const struct group *group, struct board *board,
                        uint64_t max_bytes)
@@ -78,12 +77,6 @@ static void cache_limits_log(struct cache_limits *limits, const struct peer_limi
 
 /* ---- messages ---- */
 
-static void cache_limits_send_to(struct peer *peer, const struct peer_limits *what)
-{
-    if (peer && peer_info(peer)->level >= PEER_REPORTS_LEVEL)
-        (void)peer_send_limits(peer, what); /* repeated in a second */
-}
-
 bool cache_limits_have_news(const struct cache_limits *limits)
 {
     return cache_limits_is_notable(cache_limits_least(&limits->known).bytes, limits->sent_bytes) ||
@@ -101,12 +94,12 @@ void cache_limits_send(struct cache_limits *limits, struct peers *peers)
     const struct peer_limit least = cache_limits_least(&all);
     limits->sent_bytes = least.bytes;
     if (!group_leads(group)) {
-        cache_limits_send_to(peers_by_id(peers, group->leader), &all);
+        (void)peer_send_limits(peers_by_id(peers, group->leader), &all); /* repeated in a second */
         return;
     }
     cache_limits_log(limits, &least, peers);
     for (uint32_t i = 0; i < group->members.count; i++)
-        cache_limits_send_to(peers_by_id(peers, group->members.list[i].id), &all);
+        (void)peer_send_limits(peers_by_id(peers, group->members.list[i].id), &all);
 }
 
 void cache_limits_on_message(struct cache_limits *limits, const struct peer *from,

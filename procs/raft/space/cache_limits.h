@@ -9,7 +9,7 @@
  * believes the leader, and the leader believes a follower only if it knows nothing itself.
  *
  * The limit travels in each command of this node's gateways (ipc/command.h), which read it from the
- * board. Nodes of level 0 report no limit, so their tmpfs does not count.
+ * board.
  *
  * Group and board are borrowed for life.
  */

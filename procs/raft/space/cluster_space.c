@@ -2,7 +2,6 @@
 #include "procs/raft/space/cluster_space.h"
 
 #include "base/log.h"
-#include "base/version.h"
 #include "ipc/growth.h"
 
 /* ---- reports ---- */
@@ -47,18 +46,12 @@ static void cluster_space_log(const struct cluster_space *space, const struct pe
                                                                         : "cache"));
 }
 
-/* A node of level 0 reports only that its disk is nearly full, not how much it can still write. */
 void cluster_space_on_message(struct cluster_space *space, const struct peer *from,
-                              enum peer_message number, struct unpack *body)
+                              struct unpack *body)
 {
-    uint32_t lacks = 0;
-    bool is_full = false;
-    int error =
-        number == PEER_SPACE ? peer_space_decode(&lacks, body) : peer_disk_decode(&is_full, body);
-    if (error != 0)
+    uint32_t lacks;
+    if (peer_space_decode(&lacks, body) != 0)
         return;
-    if (is_full)
-        lacks = SPACE_LACKS_GROWTH | SPACE_LACKS_LOG;
     cluster_space_log(space, peer_info(from), lacks);
     cluster_space_note(space, peer_info(from)->id, lacks);
 }
@@ -115,10 +108,7 @@ static uint32_t cluster_space_own(struct cluster_space *space, size_t bytes)
 void cluster_space_send(struct cluster_space *space, struct peer *leader)
 {
     uint32_t lacks = cluster_space_own(space, 0);
-    int error = peer_info(leader)->level >= PEER_REPORTS_LEVEL
-                    ? peer_send_space(leader, lacks)
-                    : peer_send_disk(leader, (lacks & SPACE_LACKS_GROWTH) != 0);
-    if (error == 0)
+    if (peer_send_space(leader, lacks) == 0)
         space->sent_lacks = lacks;
 }
 

@@ -61,9 +61,9 @@ void cluster_space_send(struct cluster_space *space, struct peer *leader);
  * way, and a worker has found no space for them, or has space again. */
 bool cluster_space_has_news(const struct cluster_space *space);
 void cluster_space_on_leader(struct cluster_space *space);
-/* SPACE or DISK. The body is consumed or refused. */
+/* SPACE. The body is consumed or refused. */
 void cluster_space_on_message(struct cluster_space *space, const struct peer *from,
-                              enum peer_message number, struct unpack *body);
+                              struct unpack *body);
 /* Forgets this node's report. It reports again on its new connection. */
 void cluster_space_on_connected(struct cluster_space *space, const struct peer *from);
 

@@ -24,7 +24,7 @@ int members_of_self(struct members *members, uint64_t id, const struct config_no
     return fits ? 0 : E_TOO_LARGE;
 }
 
-bool members_have_records(const struct members *members)
+static bool members_have_records(const struct members *members)
 {
     for (uint32_t i = 0; i < members->count; i++)
         if (members->list[i].record.run != 0)

@@ -6,7 +6,7 @@
  *     [1, [[id, voter, name, raft address, http address], ...]]   ids ascending
  *     [2, [[the same five, run, index of min_log_end, its term], ...]]
  *
- * Version 2 is written only if a member has a record, which needs RECORDS_LEVEL.
+ * Version 2 is written only if a member has a record.
  */
 #ifndef INSI_RAFT_MEMBERS_H
 #define INSI_RAFT_MEMBERS_H
@@ -53,7 +53,6 @@ struct members {
 [[nodiscard]] int members_decode(struct members *members,
                                  struct slice bytes); /* E_INVALID, E_VERSION */
 void members_to_config(const struct members *members, struct raft_config *config);
-bool members_have_records(const struct members *members);
 
 /* Selects the members of the config. Names, addresses and records come from members. */
 void members_select(struct members *out, const struct members *members,

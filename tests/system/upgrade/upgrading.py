@@ -2,7 +2,6 @@
 
 import os
 import re
-import subprocess
 import threading
 from collections import namedtuple
 from contextlib import closing
@@ -26,34 +25,30 @@ def read_earlier():
     ]
 
 
-def read_level():
+def read_level(name):
     header = Path(binaries.SOURCE, "base", "version.h").read_text()
-    return int(re.search(r"(?m)^#define INSI_LEVEL (\d+)", header)[1])
+    return int(re.search(rf"(?m)^#define {name} (\d+)", header)[1])
 
 
 # Several releases can have one level, so an upgrade need not raise it.
 EARLIER = read_earlier()  # oldest first
-LEVEL = read_level()  # of the release under test
-NEW = Release("new", LEVEL, binaries.INSID)
-LAST = EARLIER[-1]
-LAST_LOWER = [one for one in EARLIER if one.level < LEVEL][-1]  # LAST, unless that has our level
-RECENT = [LAST] if LAST is LAST_LOWER else [LAST_LOWER, LAST]  # the gate builds only these
-RELEASES = {one.level: one.insid for one in reversed(EARLIER)}  # the first release of each level
-OLD = RELEASES[0]
+LEVEL = read_level("INSI_LEVEL")  # of the release under test
+SUPPORTED = [one for one in EARLIER if one.level >= read_level("INSI_LOWEST_LEVEL")]
+REFUSED = EARLIER[-len(SUPPORTED) - 1]  # the last release whose nodes are no peers of ours
+LAST = EARLIER[-1]  # the gate builds only this one
 
+SMALL = {"raft": {"snapshotLogSize": "64KiB"}}  # so that snapshots are made all the time
 # What an old release says that does not understand the log of a newer one.
 TOO_OLD = ["event=(log|snapshot)_refused", "event=raft_failed", "event=child_gave_up child=raft"]
 
 
 class Upgrade:
-    """Begins with all nodes at an earlier release, except the first `new` ones. That is `release`,
-    or else the first release of `level`."""
+    """Begins with all nodes at an earlier release, except the first `new` ones."""
 
-    def __init__(self, cluster, new=0, level=0, release=None):
-        self.cluster, self.nodes = cluster, cluster.nodes
-        self.level = release.level if release else level
+    def __init__(self, cluster, new=0, release=LAST):
+        self.cluster, self.nodes, self.level = cluster, cluster.nodes, release.level
         for node in self.nodes[new:]:
-            node.insid = release.insid if release else RELEASES[level]
+            node.insid = release.insid
         cluster.start().wait_leader()
 
     @staticmethod
@@ -82,20 +77,12 @@ class Upgrade:
 
         until(leads, f"{node.id} leads", 30, 0.2)
 
-    def wait_shown(self, node):
-        """Until the node, which runs the new release, says which release each member runs."""
-        version = subprocess.run([binaries.INSID, "--version"], capture_output=True, text=True, check=True)
-
-        def is_right():
-            shown = self.cluster.status(node) or {"members": []}
-            runs = {one["id"]: (one["level"] > 0, one["version"]) for one in shown["members"]}
-            sizes = {one["id"] for one in shown["members"] if one["data_bytes"] is not None}
-            return runs == {
-                one.id: (True, version.stdout.split()[-1]) if self.is_new(one) else (False, None)
-                for one in self.nodes
-            } and sizes <= {one.id for one in self.nodes if self.is_new(one)}
-
-        until(is_right, f"{node.id} shows who runs what", pause=0.05)
+    def finish(self):
+        """Upgrades the remaining nodes."""
+        for node in self.nodes:
+            if not self.is_new(node):
+                self.install(node)
+        self.wait_level()
 
     # ---- the level
 
@@ -111,10 +98,10 @@ class Upgrade:
     def check_level_is_old(self):
         assert not any(self.raises().values()), self.raises()
 
-    def wait_level(self, level=LEVEL):
-        """Until all nodes know that it has risen to this one, which one entry of the log did. If
-        the cluster had this level before, no entry may have raised it."""
-        must_rise = level != self.level
+    def wait_level(self):
+        """Until all nodes know that it has risen to ours, which one entry of the log did. If the
+        cluster had this level before, no entry may have raised it."""
+        must_rise = LEVEL != self.level
         if must_rise:
             until(lambda: all(self.raises().values()), "the level rises", pause=0.05)
         found = {
@@ -122,30 +109,24 @@ class Upgrade:
             for lines in self.raises().values()
             for line in lines
         }
-        assert [to for to, _ in found] == ([level] if must_rise else []), found
+        assert [to for to, _ in found] == ([LEVEL] if must_rise else []), found
 
         def is_shown(node):  # raft logs it before it tells the gateways
-            return (self.cluster.ask(node, "/healthz") or {}).get("level") == level
+            return (self.cluster.ask(node, "/healthz") or {}).get("level") == LEVEL
 
         until(lambda: all(map(is_shown, filter(self.is_new, self.nodes))), "the gateways know it")
-        self.level = level
 
 
 def expect_stop(node):
     assert node.stop() == 0
 
 
-def back_up(node):
-    with closing(node.root()) as client:
-        return expect(client.call("GET", "/admin/backup"), 200).body
-
-
-def write_until(condition, node, token, value="x" * 2000):
+def write_until(condition, node, token):
     """Grows the log of the node, whose old parts go with the next snapshots."""
     client = node.client(token)
 
     def holds():
-        expect(client.batchset([(f"more/{one}", value) for one in range(100)]), 200)
+        expect(client.batchset([(f"more/{one}", "x" * 2000) for one in range(100)]), 200)
         return condition()
 
     until(holds, f"the log of {node.id} is cut", 60)
@@ -199,7 +180,6 @@ class Contents:
         for one in range(60):
             expect(client.push("queue", f"item {one}"), 200)
         self.popped = 0
-        # The time of a rescue node stands still at the last write, which must follow the expiry.
         until(lambda: client.cache_get("expired").status == 404, "the entry expires", pause=0.01)
         self.events = [expect(client.publish("topic", {"n": one}), 200).index for one in range(80)]
         client.close()
@@ -219,8 +199,7 @@ class Contents:
         expect(root.delete_key(self.gone), 200)
         root.close()
 
-    def check(self, node, shift=0):
-        """shift: how much higher the indexes of events are than when they were published."""
+    def check(self, node):
         client, other = node.client(self.token), node.client(self.other)
         found = {item["key"]: item["value"] for item in client.iterate_all("value/", values="true")}
         assert found == self.values
@@ -228,12 +207,6 @@ class Contents:
         expect(client.get("deleted"), 404)
         assert expect(client.get("bumped"), 200).data == "21"
         assert expect(client.atomic_get("atomic"), 200).json["value"] == 35
-        if node.insid == OLD:  # it serves the cache before it knows cluster time
-
-            def knows_time():
-                return client.cache_get("cached/0").json.get("ttl", 0) <= 3600
-
-            until(knows_time, f"{node.id} knows cluster time", pause=0.05)
         for one in range(50):
             entry = expect(client.cache_get(f"cached/{one}"), 200).json
             assert entry["data"] == f"c{one}" and 3000 < entry["ttl"] <= 3600, entry
@@ -247,9 +220,9 @@ class Contents:
         for one in (client, other, gone):
             one.close()
         with Subscriber(node, self.token, "topic", after=0) as subscriber:
-            subscriber.wait_index(self.events[-1] + shift)
+            subscriber.wait_index(self.events[-1])
             events = subscriber.events
-            assert [event["index"] - shift for event in events] == self.events
+            assert [event["index"] for event in events] == self.events
             assert [event["data"]["n"] for event in events] == list(range(80))
 
 

@@ -11,6 +11,8 @@ void cluster_answer_joins(enum peer_verdict verdict, uint8_t cluster)
 {
     friend_node.answers_joins = true;
     friend_node.join_answer = (struct peer_join_answer){.verdict = verdict};
+    if (verdict == PEER_VERDICT_NO_CLUSTER)
+        friend_node.join_answer.leader = slice_text("node0");
     memset(friend_node.join_answer.cluster, cluster, WAL_CLUSTER_BYTES);
 }
 

@@ -169,10 +169,6 @@ static void friend_on_message(void *, struct peer *, enum peer_message number, s
     case PEER_FORWARD_AGAIN:
         friend_node.agains++;
         break;
-    case PEER_CLOCK_ANSWER:
-        cr_assert_eq(peer_clock_answer_decode(&friend_node.clock, body), 0);
-        friend_node.clock_answers++;
-        break;
     case PEER_CLOCK_ASK:
     case PEER_TIME:
         friend_on_clock(number, body);
@@ -216,7 +212,7 @@ static void friend_on_peer(void *, struct peer *peer)
 void friend_open_as(uint8_t cluster, uint64_t raft_id)
 {
     struct peers_options options = {.config = &rig.config,
-                                    .level = friend_node.is_old ? 0 : INSI_LEVEL,
+                                    .level = friend_node.is_old ? INSI_LOWEST_LEVEL : INSI_LEVEL,
                                     .node = "node1",
                                     .raft_id = raft_id,
                                     .start_id = clock_boot_ns(),

@@ -16,7 +16,7 @@ struct friend
     struct loop *loop;
     struct peers *peers;
     struct peer *node; /* node0, once it was met */
-    bool is_old;       /* it runs a release of level 0; set before friend_open */
+    bool is_old;       /* it knows only INSI_LOWEST_LEVEL; set before friend_open */
     /* What it has received. */
     unsigned joins, invites, forwards, clock_asks, status_asks, changes, space_reports, votes;
     unsigned replies, appends, timeouts, join_answers;
@@ -24,12 +24,11 @@ struct friend
     enum peer_verdict verdict;
     enum peer_invited invited;
     uint64_t forward_term, forward_sequence;
-    unsigned reads, forwards_refused, agains, clock_answers;
+    unsigned reads, forwards_refused, agains;
     uint64_t refused_error;
     uint32_t lacks;              /* the value in the last SPACE */
     struct peer_limits limits;   /* the last LIMITS */
     struct peer_figures figures; /* the last FIGURES */
-    struct peer_clock clock;
     unsigned snapshots_wanted;
     uint64_t wanted_index; /* the last one */
     unsigned times;        /* TIME messages of node0 that answer a request */

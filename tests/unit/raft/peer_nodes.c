@@ -334,20 +334,14 @@ void stranger_hello(struct buf *out, const char *secret, const char *name, uint6
                                .start_id = 5,
                                .name = slice_text(name),
                                .raft_address = slice_text("127.0.0.1:1"),
-                               .http_address = slice_text("127.0.0.1:2")};
-    struct peer_head head = {.direction = PEER_SPOKEN, .sender = raft_id, .number = 1};
-    struct buf inner, messages;
-    struct pack pack;
+                               .http_address = slice_text("127.0.0.1:2"),
+                               .log.intent = PEER_INTENT_TAKE_PART};
+    struct peer_head head = {
+        .direction = PEER_SPOKEN, .sender = raft_id, .number = 1, .level = INSI_LEVEL};
+    struct buf messages;
     memcpy(head.nonce, nonce, sizeof(head.nonce));
-    buf_init(&inner, 4096);
     buf_init(&messages, 4096);
-    pack_init(&pack, &inner);
-    pack_array(&pack, 1 + (uint32_t)peer_message_elements(PEER_HELLO));
-    pack_u64(&pack, PEER_HELLO);
-    peer_hello_pack(&pack, &hello);
-    pack_init(&pack, &messages);
-    pack_bytes(&pack, buf_slice(&inner));
+    peer_hello_append(&messages, &hello, PEER_HELLO);
     stranger_frame(out, secret, &head, buf_slice(&messages));
-    buf_fini(&inner);
     buf_fini(&messages);
 }

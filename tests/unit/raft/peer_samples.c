@@ -34,7 +34,6 @@ MESSAGE(rival)
 MESSAGE(forward)
 MESSAGE(forward_refused)
 VALUE(space)
-VALUE(disk)
 MESSAGE(limits)
 VALUE(join)
 MESSAGE(join_answer)
@@ -45,7 +44,6 @@ MESSAGE(change)
 MESSAGE(change_answer)
 VALUE(release)
 MESSAGE(figures)
-MESSAGE(clock_answer)
 MESSAGE(time)
 MESSAGE(snapshot_offer)
 MESSAGE(snapshot_chunk)
@@ -130,7 +128,6 @@ const struct peer_sample peer_samples[] = {
      pack_forward_refused,
      decode_forward_refused,
      {.forward_refused = {BIG, 7, E_NO_LEADER}}},
-    {PEER_DISK, pack_disk, decode_disk, {.disk = true}},
     {PEER_FORWARD_AGAIN, pack_nothing, decode_nothing, {.id = 0}},
     {PEER_SPACE, pack_space, decode_space, {.space = 5}},
     {PEER_LIMITS, pack_limits, decode_limits, {.limits = {2, {{BIG, 1 << 30}, {7, BIG + 1}}}}},
@@ -169,7 +166,6 @@ const struct peer_sample peer_samples[] = {
     {PEER_CONFLICT, pack_id, decode_id, {.id = BIG}},
     {PEER_RIVAL, pack_rival, decode_rival, {.rival = {BIG, 7}}},
     {PEER_CLOCK_ASK, pack_id, decode_id, {.id = BIG}},
-    {PEER_CLOCK_ANSWER, pack_clock_answer, decode_clock_answer, {.clock_answer = {BIG, BIG + 1}}},
     {PEER_TIME, pack_time, decode_time, {.time = {BIG, CLOCK_FOLLOWED, BIG + 1, BIG + 2}}},
     {PEER_SNAPSHOT_OFFER,
      pack_snapshot_offer,

@@ -15,7 +15,7 @@ union peer_any {
     struct peer_forward forward;
     struct peer_forward_refused forward_refused;
     uint32_t space;
-    bool disk, join;
+    bool join;
     struct peer_limits limits;
     struct peer_join_answer join_answer;
     enum peer_invited invite_answer;
@@ -25,7 +25,6 @@ union peer_any {
     struct msg_change_answer change_answer;
     struct slice release;
     struct peer_figures figures;
-    struct peer_clock clock_answer;
     struct peer_time time;
     struct peer_snapshot_offer snapshot_offer;
     struct peer_snapshot_chunk snapshot_chunk;

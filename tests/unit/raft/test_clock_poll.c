@@ -117,14 +117,6 @@ Test(clock_poll, nobody_waits_for_nodes_that_are_gone)
     cr_assert_eq(decided_ns, 99 * S);
 }
 
-Test(clock_poll, nobody_waits_for_old_nodes_that_answer_only_as_leaders)
-{
-    voters(2, 0);
-    others[0].is_mute = true;
-    cr_assert(decide(false));
-    cr_assert_eq(decided_ns, 100 * S);
-}
-
 Test(clock_poll, learners_have_no_vote_on_the_time)
 {
     voters(1, 0);

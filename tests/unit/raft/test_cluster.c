@@ -163,8 +163,9 @@ Test(following, cluster_time_comes_from_the_leader)
     while (!board_has_cluster_time(rig.board)) { /* slow answers have it ask again */
         unsigned asks = friend_node.clock_asks;
         LEAD_WAIT(friend_node.clock_asks > asks || board_has_cluster_time(rig.board));
-        const struct peer_clock clock = {friend_node.asked_ns, friend_node.asked_ns + ahead_ns};
-        peer_clock_answer_pack(friend_begin(PEER_CLOCK_ANSWER), &clock);
+        const struct peer_time time = {friend_node.asked_ns, CLOCK_FOLLOWED,
+                                       friend_node.asked_ns + ahead_ns, clock_wall_ms()};
+        peer_time_pack(friend_begin(PEER_TIME), &time);
         friend_end();
     }
     uint64_t shown_ms = board_cluster_time_ms(rig.board);

@@ -41,7 +41,8 @@ static void time_restart(void)
     rig_open_gateway();
     friend_open(0);
     friend_node.answers_joins = friend_node.answers_appends = friend_node.grants_votes = true;
-    friend_node.join_answer = (struct peer_join_answer){.verdict = PEER_VERDICT_NO_CLUSTER};
+    friend_node.join_answer = (struct peer_join_answer){.verdict = PEER_VERDICT_NO_CLUSTER,
+                                                        .leader = slice_text("node0")};
     FRIEND_WAIT(time_leads() && friend_is_up() && rig_applied_index(PROC_STORAGE) == RIG_BEGINNING);
     friend_join(false);
     cr_assert_eq(friend_node.verdict, PEER_VERDICT_ACCEPTED);

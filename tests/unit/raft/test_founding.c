@@ -25,7 +25,7 @@ static void founders_meet(const char *first, const char *second, bool is_default
                                  .since_ns = START_NS};
 }
 
-/* A node without a cluster answers. leader: the node that is to found one, "" for level 0. */
+/* A node without a cluster answers. leader: the node that is to found one. */
 static void founders_answer(unsigned node, enum peer_verdict verdict, const char *leader,
                             uint64_t now_ns)
 {
@@ -40,7 +40,7 @@ Test(founders, the_default_leader_needs_every_node)
     founders_answer(1, PEER_VERDICT_NO_CLUSTER, "node0", START_NS);
     cr_assert_eq(founding_missing(&founding, START_NS), 4);
     cr_assert_not(founding_is_due(&founding, START_NS + FOUNDING_FRESH_NS - 1));
-    founders_answer(2, PEER_VERDICT_NO_CLUSTER, "", START_NS);
+    founders_answer(2, PEER_VERDICT_NO_CLUSTER, "node0", START_NS);
     cr_assert(founding_is_due(&founding, START_NS));
 }
 
@@ -66,6 +66,19 @@ Test(founders, a_node_that_was_started_again_with_data_is_noticed)
     NODES_WAIT(node_is_up(0, 1));
     cr_assert_not(founding_is_due(&founding, START_NS));
     cr_assert_eq(founding_member(&founding), node_peer(0, 1));
+}
+
+Test(founders, nobody_founds_beside_a_node_that_is_too_old_to_be_asked)
+{
+    founders_meet(nullptr, nullptr, true, true);
+    cr_assert(founding_is_due(&founding, START_NS + FOUNDING_GRACE_NS));
+    node_close(1);
+    nodes.list[1].level = INSI_LOWEST_LEVEL - 1;
+    node_open(1, "c");
+    NODES_WAIT(peers_too_old(founding.peers));
+    cr_assert_not(founding_is_due(&founding, START_NS + FOUNDING_GRACE_NS));
+    node_close(1);
+    NODES_WAIT(founding_is_due(&founding, START_NS + FOUNDING_GRACE_NS));
 }
 
 Test(founders, nobody_founds_while_a_node_belongs_to_a_cluster)

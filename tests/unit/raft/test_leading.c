@@ -30,7 +30,8 @@ static void leading_start(void)
     rig_open_gateway();
     friend_open(0);
     friend_node.answers_joins = true;
-    friend_node.join_answer = (struct peer_join_answer){.verdict = PEER_VERDICT_NO_CLUSTER};
+    friend_node.join_answer = (struct peer_join_answer){.verdict = PEER_VERDICT_NO_CLUSTER,
+                                                        .leader = slice_text("node0")};
     FRIEND_WAIT(rig_lease().role == BOARD_ROLE_LEADER && friend_is_up());
     FRIEND_WAIT(rig_applied_index(PROC_STORAGE) == RIG_BEGINNING && rig.gateway.leader_is_known);
 }
@@ -162,22 +163,6 @@ Test(leading, a_nearly_full_disk_of_a_voter_refuses_what_grows)
     leading_expect_refused(rig_propose_delete());
     leading_friend_lacks(0);
     sequence = rig_propose(PROC_STORAGE, 10);
-    FRIEND_WAIT(rig_has(PROC_STORAGE, sequence));
-}
-
-/* A node of release 0.1.0 does not report how full its disk is. */
-Test(leading, a_full_disk_of_an_old_voter_refuses_all)
-{
-    leading_have_voter();
-    peer_disk_pack(friend_begin(PEER_DISK), true);
-    friend_end();
-    leading_be_heard();
-    leading_expect_refused(rig_propose(PROC_STORAGE, 10));
-    leading_expect_refused(rig_propose_delete());
-    peer_disk_pack(friend_begin(PEER_DISK), false);
-    friend_end();
-    leading_be_heard();
-    uint64_t sequence = rig_propose(PROC_STORAGE, 10);
     FRIEND_WAIT(rig_has(PROC_STORAGE, sequence));
 }
 
@@ -338,7 +323,7 @@ Test(leading, a_release_that_is_too_old_is_not_let_in)
     friend_open(0);
     FRIEND_WAIT(friend_is_up());
     friend_join(false);
-    cr_assert_eq(friend_node.verdict, PEER_VERDICT_WAIT, "it knows no better one");
+    cr_assert_eq(friend_node.verdict, PEER_VERDICT_OLD);
     cr_assert(group_is_cluster(friend_node.join_answer.cluster),
               "else it would found another cluster");
     cr_assert_eq(rig_logged("event=peer_refused fault=old peer=node1"), 1);

@@ -88,8 +88,25 @@ static void check_now(void)
 
 /* ---- raising ---- */
 
+Test(level, absent_members_count_as_the_lowest_level)
+{
+    level_note(&level, 5, 2);
+    check_now();
+    cr_assert_eq(proposed, INSI_LOWEST_LEVEL);
+}
+
+Test(level, gateways_know_no_level_below_the_lowest)
+{
+    board_write_caught_up(board, 9);
+    board_raise_level(board, INSI_LOWEST_LEVEL - 1);
+    cr_assert_not(board_knows_level(board));
+    board_raise_level(board, INSI_LOWEST_LEVEL);
+    cr_assert(board_knows_level(board));
+}
+
 Test(level, the_leader_raises_it_when_every_member_knows_it)
 {
+    level_note(&level, 5, INSI_LOWEST_LEVEL);
     check_now();
     cr_assert_eq(proposals, 0, "two members are missing");
     have(1, INSI_LEVEL);
@@ -103,8 +120,9 @@ Test(level, the_leader_raises_it_when_every_member_knows_it)
 
 Test(level, one_old_member_holds_it_back_until_it_is_upgraded)
 {
+    level_note(&level, 5, INSI_LOWEST_LEVEL);
     have(1, INSI_LEVEL);
-    have(2, 0);
+    have(2, INSI_LOWEST_LEVEL);
     check_now();
     cr_assert_eq(proposals, 0);
     node_close(2);
@@ -118,7 +136,8 @@ Test(level, one_old_member_holds_it_back_until_it_is_upgraded)
 Test(level, it_rises_step_by_step_with_the_oldest_member)
 {
     have(1, INSI_LEVEL + 1);
-    for (uint32_t to = 1; to <= INSI_LEVEL; to++) {
+    level_note(&level, 5, 1);
+    for (uint32_t to = INSI_LOWEST_LEVEL; to <= INSI_LEVEL; to++) {
         have(2, to);
         check_now();
         cr_assert_eq(proposed, to);
@@ -130,10 +149,11 @@ Test(level, it_rises_step_by_step_with_the_oldest_member)
         node_close(2);
         NODES_WAIT(!node_is_up(0, 2));
     }
-    for (uint32_t at = 0; at <= INSI_LEVEL; at++)
+    for (uint32_t at = INSI_LOWEST_LEVEL; at <= INSI_LEVEL; at++)
         cr_assert_eq(level_at(&level, 10 + at), at);
-    level_note_end(&level, 11);
-    cr_assert_eq(level_at(&level, UINT64_MAX), 1, "only the later raises were overridden");
+    level_note_end(&level, 10 + INSI_LOWEST_LEVEL);
+    cr_assert_eq(level_at(&level, UINT64_MAX), INSI_LOWEST_LEVEL,
+                 "only the later raises were overridden");
 }
 
 Test(level, a_follower_raises_nothing)
@@ -155,7 +175,8 @@ Test(level, an_only_member_raises_it_at_once)
 /* Machines of both releases found a cluster, and the first member is a new one. */
 Test(level, an_old_node_that_is_about_to_join_holds_it_back)
 {
-    nodes.list[1].level = 0;
+    level_note(&level, 5, INSI_LOWEST_LEVEL);
+    nodes.list[1].level = INSI_LOWEST_LEVEL;
     node_open(1, NULL);
     NODES_WAIT(node_is_up(0, 1) && node_is_up(1, 0));
     group.members.count = 1;
@@ -278,7 +299,7 @@ static unsigned joins_heard(void)
 Test(level, who_does_not_know_it_is_cut_off_but_for_joining)
 {
     have(1, INSI_LEVEL);
-    have(2, 0);
+    have(2, INSI_LOWEST_LEVEL);
     node_send(0, 2, 7);
     node_send(2, 0, 8);
     NODES_WAIT(node_heard(2, 7) == 1 && node_heard(0, 8) == 1);

@@ -55,12 +55,10 @@ Test(peer_claim, a_second_process_with_the_newer_log_waits_only_while_the_holder
 Test(peer_claim, a_newer_log_that_waits_counts_while_it_insists_and_the_holder_is_older)
 {
     const struct peer_process third = {5, MEMBER, AT(45, 3)};
-    const struct peer_process old_release = {.start_id = 6, .raft_id = MEMBER};
     EXPECT(CHECK, .claimant = original, .holder = elsewhere, .is_connected = true);
     EXPECT(WAIT, .claimant = third, .holder = elsewhere, .is_connected = true);
     cr_assert_eq(peer_claim_newer_rival(&seat, &elsewhere, now_ns).index, 50);
     cr_assert_eq(peer_claim_newer_rival(&seat, &original, now_ns).index, 0);
-    cr_assert_eq(peer_claim_newer_rival(&seat, &old_release, now_ns).index, 0);
     now_ns += PEER_CLAIM_SILENCE_NS;
     cr_assert_eq(peer_claim_newer_rival(&seat, &elsewhere, now_ns).index, 0);
     EXPECT(CHECK, .claimant = third, .holder = elsewhere, .is_connected = true);
@@ -171,20 +169,6 @@ Test(peer_claim, an_answer_of_another_raft_id_does_not_lock_out_the_member)
     EXPECT(CHECK, .claimant = restarted, .holder = original, SETTLED);
     EXPECT(ACCEPT, .claimant = removed, .holder = original, .was_dialed = true, SETTLED);
     EXPECT(ACCEPT, .claimant = restarted, .holder = removed, RUNS, SETTLED);
-}
-
-Test(peer_claim, an_earlier_release_may_move_although_it_reports_no_log)
-{
-    const struct peer_process old = {5, MEMBER, {0}}, moved = {6, MEMBER, {0}};
-    EXPECT(CHECK, .claimant = moved, .holder = old);
-    EXPECT(ACCEPT, .claimant = moved, .holder = old, .is_unreachable = true);
-}
-
-Test(peer_claim, an_upgraded_copy_is_not_newer_than_a_member_that_reports_no_log)
-{
-    const struct peer_process old = {5, MEMBER, {0}};
-    refute(elsewhere, old);
-    EXPECT(SECOND, .claimant = elsewhere, .holder = old, .is_unreachable = true);
 }
 
 Test(peer_claim, a_refuted_copy_does_not_hold_up_a_restart_of_the_member)
@@ -353,12 +337,4 @@ Test(peer_claim, an_accepted_loss_overrides_min_log_end_but_not_the_holder)
     seat.record = (struct member_record){original.start_id, {51, 3}};
     EXPECT(CHECK, .claimant = process, .holder = original, .is_connected = true);
     EXPECT(ACCEPT, .claimant = process, .holder = original, .is_unreachable = true);
-}
-
-Test(peer_claim, an_earlier_release_is_not_called_outdated_and_keeps_nobody_out)
-{
-    const struct peer_process old = {.start_id = 5, .raft_id = MEMBER};
-    seat.record = (struct member_record){6, {10, 3}};
-    EXPECT(ACCEPT, .claimant = old, .is_at_home = true);
-    EXPECT(ACCEPT, .claimant = elsewhere, .holder = old, .is_connected = true, .heard_ns = now_ns);
 }

@@ -41,7 +41,6 @@ static const struct {
     {PEER_READ_REPLY, "9410cffedcba987654321007cffedcba9876543211"},
     {PEER_FORWARD, "9314cffedcba9876543210c411656e74727900776974682061207a65726f"},
     {PEER_FORWARD_REFUSED, "9415cffedcba98765432100714"},
-    {PEER_DISK, "9216c3"},
     {PEER_FORWARD_AGAIN, "9117"},
     {PEER_SPACE, "921805"},
     {PEER_LIMITS, "921994cffedcba9876543210ce4000000007cffedcba9876543211"},
@@ -64,7 +63,6 @@ static const struct {
     {PEER_CONFLICT, "921bcffedcba9876543210"},
     {PEER_RIVAL, "931ccffedcba987654321007"},
     {PEER_CLOCK_ASK, "9232cffedcba9876543210"},
-    {PEER_CLOCK_ANSWER, "9333cffedcba9876543210cffedcba9876543211"},
     {PEER_TIME, "9534cffedcba987654321002cffedcba9876543211cffedcba9876543212"},
     {PEER_SNAPSHOT_OFFER, "943ccffedcba9876543210cffedcba9876543211c4086d616e6966657374"},
     {PEER_SNAPSHOT_CHUNK, "943dcffedcba9876543210cffedcba9876543211c4056279746573"},
@@ -127,21 +125,16 @@ static void add_to_frame(enum peer_message number)
     peer_message_end(&bytes, begin);
 }
 
-/* Otherwise a changed greeting, which is not authentic, would let a process hide its log. */
-Test(peer_messages, a_first_frame_has_a_log_exactly_if_it_is_expected)
+Test(peer_messages, a_process_cannot_hide_its_log)
 {
     struct peer_hello hello;
     add_to_frame(PEER_HELLO);
-    cr_assert_neq(peer_hello_open(&hello, buf_slice(&bytes), PEER_HELLO, true), 0);
-    cr_assert_neq(peer_hello_open(&hello, buf_slice(&bytes), PEER_WELCOME, false), 0);
-    cr_assert_eq(peer_hello_open(&hello, buf_slice(&bytes), PEER_HELLO, false), 0);
-    cr_assert_eq(hello.log.intent, PEER_INTENT_UNKNOWN);
     add_to_frame(PEER_LOG);
-    cr_assert_neq(peer_hello_open(&hello, buf_slice(&bytes), PEER_HELLO, false), 0);
-    cr_assert_eq(peer_hello_open(&hello, buf_slice(&bytes), PEER_HELLO, true), 0);
+    cr_assert_neq(peer_hello_open(&hello, buf_slice(&bytes), PEER_WELCOME), 0);
+    cr_assert_eq(peer_hello_open(&hello, buf_slice(&bytes), PEER_HELLO), 0);
     cr_assert_eq(hello.log.end.term, 8);
     for (size_t len = 0; len < bytes.len; len++)
-        cr_assert_neq(peer_hello_open(&hello, slice_of(bytes.data, len), PEER_HELLO, true), 0);
+        cr_assert_neq(peer_hello_open(&hello, slice_of(bytes.data, len), PEER_HELLO), 0);
 }
 
 /* A release that knows one more figure, and one that knows only the first. */

@@ -329,7 +329,7 @@ static int peers_stuck_listener(unsigned i)
     return fd;
 }
 
-/* Reads a frame, and answers WELCOME with the key. */
+/* Reads a frame, and answers with the key: a WELCOME of this level. */
 static int peers_accept_and_welcome(int listener, const char *name, uint64_t raft_id,
                                     uint32_t level)
 {
@@ -342,7 +342,7 @@ static int peers_accept_and_welcome(int listener, const char *name, uint64_t raf
         cr_assert_lt(clock_boot_ms(), end_ms);
         nodes_turn(1);
     }
-    peer_encode_greeting(greeting, nonce, level);
+    peer_encode_greeting(greeting, nonce, INSI_LEVEL);
     cr_assert_eq(send(fd, greeting, sizeof(greeting), 0), (ssize_t)sizeof(greeting));
     for (size_t len = 0; len < PEER_LENGTH_BYTES || len < PEER_LENGTH_BYTES + length;) {
         cr_assert_lt(clock_boot_ms(), end_ms);
@@ -355,66 +355,78 @@ static int peers_accept_and_welcome(int listener, const char *name, uint64_t raf
     struct hash_key *key = peer_frame_key(SECRET);
     struct peer_head head;
     struct slice messages;
-    struct unpack outer, body;
     struct peer_hello hello;
     cr_assert_eq(
         peer_frame_open(slice_of(frame + PEER_LENGTH_BYTES, length), key, &head, &messages), 0);
     hash_key_free(&key);
     cr_assert_arr_eq(head.nonce, nonce, sizeof(nonce));
     cr_assert_not(head.has_gmac, "the nonce of a greeting may repeat");
-    unpack_init(&outer, messages);
-    unpack_init(&body, unpack_bytes(&outer));
-    unpack_array(&body);
-    cr_assert_eq(unpack_u64(&body), PEER_HELLO);
-    cr_assert_eq(peer_hello_decode(&hello, &body), 0);
+    cr_assert_eq(peer_hello_open(&hello, messages, PEER_HELLO), 0);
 
     struct peer_hello own = {.start_id = 9,
                              .name = slice_text(name),
                              .raft_address = slice_text("127.0.0.1:1"),
-                             .http_address = slice_text("127.0.0.1:2")};
+                             .http_address = slice_text("127.0.0.1:2"),
+                             .log.intent = PEER_INTENT_TAKE_PART};
     struct peer_head answer = {.direction = PEER_ANSWERED,
                                .sender = raft_id,
                                .receiver = head.sender,
                                .number = 1,
                                .level = level};
-    struct buf inner, packed, out;
-    struct pack pack;
+    struct buf packed, out;
     memcpy(answer.cluster, head.cluster, sizeof(answer.cluster));
     memcpy(answer.nonce, hello.nonce, sizeof(answer.nonce));
-    buf_init(&inner, 4096);
     buf_init(&packed, 4096);
     buf_init(&out, 4096);
-    pack_init(&pack, &inner);
-    pack_array(&pack, 1 + (uint32_t)peer_message_elements(PEER_WELCOME));
-    pack_u64(&pack, PEER_WELCOME);
-    peer_welcome_pack(&pack, &own);
-    pack_init(&pack, &packed);
-    pack_bytes(&pack, buf_slice(&inner));
+    peer_hello_append(&packed, &own, PEER_WELCOME);
     stranger_frame(&out, SECRET, &answer, buf_slice(&packed));
     cr_assert_eq(send(fd, out.data, out.len, 0), (ssize_t)out.len);
-    buf_fini(&inner);
     buf_fini(&packed);
     buf_fini(&out);
     return fd;
 }
 
-Test(peers, a_gmac_goes_only_to_a_peer_that_knows_it)
+Test(peers, frames_after_the_handshake_have_a_gmac)
 {
+    uint8_t front[PEER_BEFORE_BYTES];
     nodes_init(2, NULL);
     int listener = peers_stuck_listener(1);
     node_open(0, "c");
-    for (unsigned round = 0; round < 3; round++) {
-        const bool is_new = round == 1; /* an upgrade, and its rollback */
-        uint8_t front[PEER_BEFORE_BYTES];
-        int fd = peers_accept_and_welcome(listener, "node1", 101,
-                                          is_new ? PEER_GMAC_LEVEL : PEER_GMAC_LEVEL - 1);
-        NODES_WAIT(node_is_up(0, 1));
-        node_send(0, 1, 7);
-        NODES_WAIT(recv(fd, front, sizeof(front), MSG_PEEK) == (ssize_t)sizeof(front));
-        cr_assert_eq(front[PEER_LENGTH_BYTES], is_new ? PEER_VERSION_GMAC : PEER_VERSION);
-        close(fd);
-        NODES_WAIT(!node_is_up(0, 1));
-    }
+    int fd = peers_accept_and_welcome(listener, "node1", 101, INSI_LOWEST_LEVEL);
+    NODES_WAIT(node_is_up(0, 1));
+    node_send(0, 1, 7);
+    NODES_WAIT(recv(fd, front, sizeof(front), MSG_PEEK) == (ssize_t)sizeof(front));
+    cr_assert_eq(front[PEER_LENGTH_BYTES], PEER_VERSION_GMAC);
+    close(fd);
+    close(listener);
+}
+
+Test(peers, a_node_below_the_lowest_level_is_refused_in_both_directions)
+{
+    nodes_init(2, nullptr);
+    nodes.list[1].level = INSI_LOWEST_LEVEL - 1;
+    node_open(0, "c");
+    node_open(1, "c");
+    NODES_WAIT(node_faults(0, PEER_FAULT_OLD) >= 6);
+    cr_assert_eq(peer_info(node_peer(0, 1))->id, RAFT_NONE, "it was never introduced");
+    cr_assert_eq(peer_info(node_peer(1, 0))->id, RAFT_NONE);
+    cr_assert(peers_are_refused(nodes.list[0].peers));
+    node_close(1);
+    nodes.list[1].level = INSI_LOWEST_LEVEL;
+    node_open(1, "c");
+    NODES_WAIT(node_is_up(0, 1) && node_is_up(1, 0));
+    cr_assert_null(peers_too_old(nodes.list[0].peers));
+}
+
+Test(peers, a_changed_greeting_does_not_let_an_old_node_in)
+{
+    nodes_init(2, nullptr);
+    int listener = peers_stuck_listener(1);
+    node_open(0, "c");
+    int fd = peers_accept_and_welcome(listener, "node1", 101, INSI_LOWEST_LEVEL - 1);
+    NODES_WAIT(node_faults(0, PEER_FAULT_OLD) == 1);
+    cr_assert_not(node_is_up(0, 1));
+    close(fd);
     close(listener);
 }
 
@@ -423,10 +435,9 @@ Test(peers, a_peer_that_takes_nothing_costs_its_bound_and_is_given_up, TIMING)
     nodes_init(2, NULL);
     int listener = peers_stuck_listener(1);
     node_open(0, "c");
-    int fd = peers_accept_and_welcome(listener, "node1", 101, 0);
+    int fd = peers_accept_and_welcome(listener, "node1", 101, INSI_LEVEL);
     NODES_WAIT(node_is_up(0, 1));
     struct peer *peer = node_peer(0, 1);
-    cr_assert_eq(peer_info(peer)->level, 0, "a node of level 0 sends zeros in the head");
     uint64_t begin_ms = clock_boot_ms();
     node_flood(0, 1);
     timing_expect_below(clock_boot_ms() - begin_ms, PEER_SILENCE_MS + 3000);
@@ -462,7 +473,7 @@ Test(peers, an_answer_without_the_secret_opens_nothing)
     node_open(0, "c");
     while ((fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK)) < 0)
         nodes_turn(1);
-    peer_encode_greeting(greeting, nonce, 0);
+    peer_encode_greeting(greeting, nonce, INSI_LEVEL);
     send(fd, greeting, sizeof(greeting), 0);
     struct buf out;
     struct peer_head head = {.direction = PEER_ANSWERED, .sender = 101, .number = 1};
@@ -481,9 +492,9 @@ Test(peers, another_node_at_the_address_is_not_taken_for_the_one_that_was_dialed
     nodes_init(2, NULL);
     int listener = peers_stuck_listener(1);
     node_open(0, "c");
-    close(peers_accept_and_welcome(listener, "node7", 107, 0));
+    close(peers_accept_and_welcome(listener, "node7", 107, INSI_LEVEL));
     NODES_WAIT(node_faults(0, PEER_FAULT_IDENTITY) == 1);
-    close(peers_accept_and_welcome(listener, "node1", 100, 0));
+    close(peers_accept_and_welcome(listener, "node1", 100, INSI_LEVEL));
     NODES_WAIT(node_faults(0, PEER_FAULT_IDENTITY) == 2);
     cr_assert_not(node_is_up(0, 1));
     close(listener);
