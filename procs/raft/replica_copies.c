@@ -16,7 +16,6 @@
 void replica_note_start(struct replica *replica, const struct wal_state *state)
 {
     const bool accepts_loss = state->is_end_deleted;
-    replica->copies.keeps_end_deleted = accepts_loss;
     replica->copies.log =
         (struct peer_log){.intent = accepts_loss ? PEER_INTENT_ACCEPT_LOSS : PEER_INTENT_TAKE_PART,
                           .start = records_log_end(replica->raft)};
@@ -28,13 +27,15 @@ void replica_note_start(struct replica *replica, const struct wal_state *state)
                  LOG_STR("help", "see 'A lost end of the log' in the runbook"));
 }
 
-/* Only later processes do without the acceptance. This one has started below its min_log_end. */
+/* The process continues as if it had started now. Otherwise no record could ever make it outdated,
+ * not even after the member has moved to another machine. */
 void replica_end_accepted_loss(struct replica *replica)
 {
-    if (!replica->copies.keeps_end_deleted ||
+    if (replica->copies.log.intent != PEER_INTENT_ACCEPT_LOSS ||
         !records_has_caught_up(replica->raft, replica->group.leader, replica->group.term))
         return;
-    replica->copies.keeps_end_deleted = false;
+    replica->copies.log =
+        (struct peer_log){.intent = PEER_INTENT_TAKE_PART, .start = records_log_end(replica->raft)};
     wal_resume_end_record(replica->wal);
 }
 
