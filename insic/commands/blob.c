@@ -9,7 +9,6 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/os/file.h"
-#include "base/version.h"
 #include "insic/command.h"
 #include "insic/net/blob.h"
 #include "insic/net/download.h"
@@ -60,16 +59,17 @@ static bool blob_take_header(const struct arguments *arguments, const char *flag
     return false;
 }
 
-/* The header for --if-index or --if-absent; "": none. Every release with blobs obeys it. */
+/* The header for --if-index or --if-absent; "": none. */
 static int blob_take_condition(struct arguments *arguments, char out[BLOB_HEADER_BYTES])
 {
-    json_t *conditions;
-    int error = condition_take(arguments, BLOB_PATH, &conditions);
+    json_t *conditions = json_object();
+    int error = condition_take(arguments, BLOB_PATH, conditions);
     const json_t *index = json_object_get(conditions, "index");
     if (index)
         snprintf(out, BLOB_HEADER_BYTES, BLOB_IF_INDEX, json_integer_value(index));
     else
-        snprintf(out, BLOB_HEADER_BYTES, "%s", conditions ? BLOB_IF_ABSENT : "");
+        snprintf(out, BLOB_HEADER_BYTES, "%s",
+                 json_object_size(conditions) > 0 ? BLOB_IF_ABSENT : "");
     json_decref(conditions);
     return error;
 }
@@ -112,10 +112,7 @@ int command_blob_put(struct client *client, struct arguments *arguments)
     int error = blob_measure(&upload);
     error = error != 0 ? error : blob_read_ahead(&upload);
     error = error != 0 ? error : blob_add_digest(&upload, &digest);
-    const struct call call = {
-        .upload = &upload,
-        .header = header[0] ? header : NULL,
-        .level = upload.disposition || upload.cache_control ? BLOB_HEADERS_LEVEL : 0};
+    const struct call call = {.upload = &upload, .header = header[0] ? header : NULL};
     error = error != 0 ? error : blob_send(client, arguments->list[0], call);
     buf_fini(&upload.ahead);
     buf_fini(&digest);

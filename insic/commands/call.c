@@ -8,7 +8,6 @@
 #include "base/clock.h"
 #include "base/config/config.h"
 #include "base/error.h"
-#include "base/version.h"
 #include "insic/command.h"
 #include "insic/net/target.h"
 #include "insic/text/condition.h"
@@ -139,51 +138,26 @@ static int call_field(const struct insic_command *command, struct arguments *arg
     return *out ? 0 : call_refuse(call_argument_name(command, n), text, wanted);
 }
 
-/* A body with a field for each argument. */
+/* A body with a field for each argument and flag. */
 static int call_body(const struct insic_command *command, struct arguments *arguments, json_t **out)
 {
     json_t *body = json_object(), *value;
-    int error = 0;
+    int error = condition_take(arguments, command->path, body);
+    error = error != 0 ? error : arguments_add_number(arguments, "--value", body, "value");
     for (unsigned i = 0; error == 0 && command->fields[i].name; i++) {
         error = call_field(command, arguments, i, &value);
         if (error == 0 && value)
             CHECK(json_object_set_new(body, command->fields[i].name, value) == 0);
     }
+    if (arguments_flag(arguments, "--evict"))
+        json_object_set_new(body, "evict", json_true());
+    if (arguments_flag(arguments, "--exact"))
+        json_object_set_new(body, "exact", json_true());
     if (error != 0)
         json_decref(body);
     else
         *out = body;
     return error;
-}
-
-static int call_mark_evictable(struct client *client, struct call *call)
-{
-    bool applies;
-    int error = client_check_flag(client, "--evict", EVICTION_LEVEL, &applies);
-    if (applies) {
-        CHECK(json_object_set_new(call->body, "evict", json_true()) == 0);
-        call->level = EVICTION_LEVEL;
-    }
-    return error;
-}
-
-/* Every release knows "exact" of /atomic/add, so only that of a bump is a condition. */
-static int call_write(struct client *client, const struct insic_command *command,
-                      struct arguments *arguments, struct call *call)
-{
-    int error = condition_take(arguments, command->path, &call->conditions);
-    error = error != 0 ? error : call_body(command, arguments, &call->body);
-    if (error == 0 && arguments_flag(arguments, "--evict"))
-        error = call_mark_evictable(client, call);
-    if (error != 0) {
-        json_decref(call->conditions);
-        json_decref(call->body);
-        return error;
-    }
-    if (arguments_flag(arguments, "--exact"))
-        condition_add(strcmp(command->path, "/atomic/add") == 0 ? &call->body : &call->conditions,
-                      "exact", json_true());
-    return 0;
 }
 
 /* ---- answers ---- */
@@ -227,25 +201,21 @@ int command_call(struct client *client, const struct insic_command *command,
 {
     if (arguments_flag(arguments, "--prefix") || arguments_flag(arguments, "--all"))
         return command_delete_prefix(client, command->path, arguments);
-    struct call call = {
-        .path = command->path, .level = command->level, .raw = arguments_flag(arguments, "--raw")};
+    struct call call = {.path = command->path, .raw = arguments_flag(arguments, "--raw")};
     bool is_read = command->fields[0].name == NULL;
     int error = is_read ? command_take_hold(arguments, &call.hold_ms)
-                        : call_write(client, command, arguments, &call);
+                        : call_body(command, arguments, &call.body);
     if (error != 0)
         return error;
     char *missing = call_sentence(command->missing, arguments->list[0]);
-    char *conflict = call_sentence(command->conflict, arguments->list[0]);
     char *subject = call_sentence(command->subject, arguments->list[0]);
     call.subject = subject;
     call.missing = missing;
-    call.conflict = conflict;
     const uint64_t sent_ms = clock_boot_ms();
     error = call_send(client, command, &call, arguments->list[0]);
     if (error == E_NOT_FOUND && clock_boot_ms() - sent_ms < call.hold_ms)
-        print_note("the node ended the wait early: it is stopping, or older than 0.6.0");
+        print_note("the node ended the wait early: it is stopping");
     free(missing);
-    free(conflict);
     free(subject);
     return error;
 }

@@ -47,8 +47,7 @@ int command_join(struct client *client, struct arguments *arguments)
     return client_call_ok(client, &call);
 }
 
-/* Nodes of release 0.1.0 report neither level nor version. For other nodes, both are unknown before
- * the first contact. */
+/* A member's level and version are null before the first contact. */
 static void cluster_name_unknown(const json_t *list)
 {
     static const char *const names[] = {"level", "version"};
@@ -58,7 +57,7 @@ static void cluster_name_unknown(const json_t *list)
     {
         for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
             const json_t *value = json_object_get(member, names[i]);
-            if (json_is_object(member) && (!value || json_is_null(value)))
+            if (json_is_null(value))
                 CHECK(json_object_set_new(member, names[i], json_string("unknown")) == 0);
         }
     }
@@ -113,7 +112,7 @@ static_assert(sizeof(cluster_members) <= sizeof(struct cluster_column[CLUSTER_CO
                   sizeof(cluster_load) <= sizeof(struct cluster_column[CLUSTER_COLUMNS_MAX]),
               "raise CLUSTER_COLUMNS_MAX");
 
-/* Nodes of release 0.1.0 report no figures, and neither does a node that is down. */
+/* A node that is down reports no figures. */
 static void cluster_word_figure(json_t *member, const struct cluster_column *column)
 {
     const json_t *figure = json_object_get(member, column->member);

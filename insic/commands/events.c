@@ -5,7 +5,6 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/limits.h"
-#include "base/version.h"
 #include "insic/command.h"
 #include "insic/net/job_headers.h"
 #include "insic/net/subscription.h"
@@ -35,18 +34,16 @@ int command_publish(struct client *client, struct arguments *arguments)
     struct call call = {.path = "/events", .body = json_pack("{s:s}", "topic", arguments->list[0])};
     bool is_json = arguments_flag(arguments, "--json");
     struct buf body;
-    json_t *data = NULL, *headers = NULL;
+    json_t *data = NULL;
     int error = arguments_value(arguments, 1, &data);
     struct slice text = slice_of(json_string_value(data), json_string_length(data));
     if (error == 0 && is_json)
         error = input_check_json_argument(&text, "<data>");
-    error = error != 0 ? error : condition_take(arguments, call.path, &call.conditions);
+    error = error != 0 ? error : condition_take(arguments, call.path, call.body);
     if (error == 0 && !is_json)
         json_object_set(call.body, "data", data);
-    error = error != 0 ? error : job_headers_take(arguments, &call, &headers);
-    if (headers)
-        json_object_set_new(call.body, "headers", headers);
-    error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
+    error = error != 0 ? error : job_headers_take(arguments, call.body);
+    command_add_follow_up(arguments, call.body);
     buf_init(&body, CLIENT_BODY_BYTES_MAX);
     if (error == 0 && is_json) {
         publish_encode(&body, call.body, text);
@@ -54,12 +51,10 @@ int command_publish(struct client *client, struct arguments *arguments)
         call.body = NULL;
         call.text = &body;
     }
-    if (error == 0) {
+    if (error == 0)
         error = client_call_ok(client, &call);
-    } else {
-        json_decref(call.conditions);
+    else
         json_decref(call.body);
-    }
     buf_fini(&body);
     json_decref(data);
     return error;
@@ -76,20 +71,13 @@ int command_subscribe(struct client *client, struct arguments *arguments)
                     after);
         return E_USAGE;
     }
-    bool has_level = true;
     int error = arguments_refuse_flags(arguments, "subscribe", 1, arguments->count);
     if (error == 0 && arguments->count > LIMIT_TOPICS) {
         print_error("Error", "a subscription has at most %d topics", LIMIT_TOPICS);
         return E_USAGE;
     }
-    if (error == 0 && arguments->count > 1)
-        error = client_check_flag(client, NULL, TOPIC_LISTS_LEVEL, &has_level);
     if (error != 0)
         return error;
-    if (!has_level) {
-        print_error("Error", "several topics need release 0.8.0 on all nodes");
-        return E_UPGRADE_PENDING;
-    }
     for (unsigned i = 0; i < arguments->count; i++)
         topics_check_pattern(arguments->list[i]);
     print_end_on_signals();

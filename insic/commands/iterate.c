@@ -96,7 +96,6 @@ static void iterate_take_page(struct iteration *iteration, const json_t *answer,
     iteration->after = next ? mem_copy_string(next) : NULL;
 }
 
-/* The parameters that servers before 0.4.0 ignore. */
 static void iterate_add_range(struct buf *query, const struct iteration *iteration)
 {
     if (iteration->from)
@@ -117,9 +116,7 @@ static int iterate_page(struct client *client, struct iteration *iteration)
     uint64_t left = iteration->limit - iteration->printed;
     buf_init(&query, ITERATE_QUERY_BYTES_MAX);
     url_add_text(&query, "prefix", iteration->prefix);
-    const size_t plain_len = query.len;
     iterate_add_range(&query, iteration);
-    const bool has_range = query.len > plain_len;
     if (iteration->after)
         url_add_text(&query, "after", iteration->after);
     else
@@ -130,7 +127,6 @@ static int iterate_page(struct client *client, struct iteration *iteration)
     CHECK(buf_append_byte(&query, '\0') == 0);
     const struct call call = {.path = iteration->path,
                               .query = (const char *)query.data,
-                              .needs_strict = has_range,
                               .keep_quiet = iteration->exports};
     int error = client_call(client, &call, &answer);
     buf_fini(&query);

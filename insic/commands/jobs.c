@@ -11,7 +11,6 @@
 #include "base/limits.h"
 #include "base/model/job_id.h"
 #include "base/utf8.h"
-#include "base/version.h"
 #include "insic/command.h"
 #include "insic/net/job_headers.h"
 #include "insic/net/url.h"
@@ -148,10 +147,7 @@ static int jobs_print_list(struct client *client, const char *key, const char *s
         "UNIQUE", "ORDER-KEY", "BATCH", "FROM",     "JOURNAL", "VALUE", "ERROR", NULL};
     char *query = URL_QUERY("key", key, "state", state, "order_key", order_key, "max_bytes",
                             client->options->json ? NULL : JOBS_VALUE_BYTES_MAX);
-    const struct call call = {.path = "/queue/items",
-                              .query = query,
-                              .level = order_key ? QUEUE_INSIGHT_LEVEL : 0,
-                              .needs_strict = order_key != NULL}; /* or it may list all keys */
+    const struct call call = {.path = "/queue/items", .query = query};
     int error = jobs_print_table(client, call, limit, members, titles);
     free(query);
     return error;
@@ -204,7 +200,6 @@ static int jobs_print_one(struct client *client, const char *key, const char *jo
     static const char *const members[] = {
         "job",    "state",     "attempts", "priority", "age",     "due",   "held",  "consumer",
         "unique", "order_key", "batch",    "from",     "headers", "value", "error", NULL};
-    /* The request is not strict, so an older node ignores "journal". */
     char *query = URL_QUERY("key", key, "job", job, "journal", raw ? NULL : "true");
     json_t *answer = NULL;
     int error =
@@ -283,7 +278,7 @@ int command_queue_batch_parts(struct client *client, struct arguments *arguments
 {
     static const char *const members[] = {"queue", "job", NULL};
     static const char *const titles[] = {"QUEUE", "JOB", NULL};
-    const struct call call = {.path = "/queue/batch/parts", .level = BATCH_PARTS_LEVEL};
+    const struct call call = {.path = "/queue/batch/parts"};
     return jobs_print_of_batch(client, arguments, call, members, titles);
 }
 
@@ -291,7 +286,7 @@ int command_queue_batch_failures(struct client *client, struct arguments *argume
 {
     static const char *const members[] = {"job", "value", "error", NULL};
     static const char *const titles[] = {"JOB", "VALUE", "ERROR", NULL};
-    const struct call call = {.path = "/queue/batch/failures", .level = BATCHES_LEVEL};
+    const struct call call = {.path = "/queue/batch/failures"};
     return jobs_print_of_batch(client, arguments, call, members, titles);
 }
 
@@ -329,9 +324,7 @@ static int jobs_send(struct jobs_change *change, json_t *jobs, bool *has_more)
     json_t *answer = NULL;
     json_t *body =
         json_pack("{s:s, s:s*, s:o*}", "key", change->key, "to", change->to, "jobs", jobs);
-    const struct call call = {.path = change->path,
-                              .body = body,
-                              .level = jobs && jobs_stay(change) ? JOBS_NOW_LEVEL : 0};
+    const struct call call = {.path = change->path, .body = body};
     int error = client_call(change->client, &call, &answer);
     const json_t *count = json_object_get(answer, change->counted);
     *has_more = json_is_true(json_object_get(answer, "more"));

@@ -2,7 +2,6 @@
 #include <stdlib.h>
 
 #include "base/error.h"
-#include "base/version.h"
 #include "insic/command.h"
 #include "insic/net/url.h"
 #include "insic/text/print.h"
@@ -13,10 +12,9 @@ int command_queue_batch_new(struct client *client, struct arguments *arguments)
     if (arguments_refuse_flags(arguments, "queue batch new", 1, arguments->count) != 0)
         return E_USAGE;
     struct call call = {.path = "/queue/batch/new",
-                        .body = json_pack("{s:s, s:s}", "key", key, "then", then),
-                        .level = BATCHES_LEVEL};
+                        .body = json_pack("{s:s, s:s}", "key", key, "then", then)};
     int error = command_add_duration(arguments, "--seal-after", call.body, "seal_after");
-    error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
+    command_add_follow_up(arguments, call.body);
     if (error == 0)
         return client_call_ok(client, &call);
     json_decref(call.body);
@@ -26,8 +24,7 @@ int command_queue_batch_new(struct client *client, struct arguments *arguments)
 int command_queue_batch_cancel(struct client *client, struct arguments *arguments)
 {
     const struct call call = {.path = "/queue/batch/cancel",
-                              .body = json_pack("{s:s}", "key", arguments->list[0]),
-                              .level = BATCHES_LEVEL};
+                              .body = json_pack("{s:s}", "key", arguments->list[0])};
     json_t *answer = NULL;
     int error = client_call(client, &call, &answer);
     if (error == 0 && !client->options->json) {
@@ -44,7 +41,7 @@ int command_queue_batch_get(struct client *client, struct arguments *arguments)
     static const char *const members[] = {"state",  "ended", "open", "succeeded",
                                           "failed", "then",  NULL};
     char *query = URL_QUERY("key", arguments->list[0]);
-    const struct call call = {.path = "/queue/batch/get", .query = query, .level = BATCHES_LEVEL};
+    const struct call call = {.path = "/queue/batch/get", .query = query};
     json_t *batch = NULL;
     int error = client_call(client, &call, &batch);
     if (error == 0 && !json_is_string(json_object_get(batch, "state")))
@@ -68,7 +65,7 @@ int command_queue_batch_list(struct client *client, struct arguments *arguments)
                                           "failed", "ended_ago", "then", NULL};
     static const char *const titles[] = {"BATCH",  "STATE", "OPEN", "SUCCEEDED",
                                          "FAILED", "ENDED", "THEN", NULL};
-    const struct call call = {.path = "/queue/batch/list", .level = BATCHES_LEVEL};
+    const struct call call = {.path = "/queue/batch/list"};
     json_t *rows = json_array();
     int error = command_fetch_list(client, call, arguments, rows);
     for (size_t i = 0; i < json_array_size(rows); i++)

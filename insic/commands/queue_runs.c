@@ -6,9 +6,7 @@
 #include "base/amount.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "base/version.h"
 #include "insic/commands/jobs.h"
-#include "insic/net/job_headers.h"
 #include "insic/net/url.h"
 #include "insic/text/print.h"
 #include "insic/text/value.h"
@@ -20,8 +18,7 @@
 static int runs_fetch_newest(struct client *client, const char *key, const char *job, json_t **out)
 {
     char *query = URL_QUERY("key", key, "job", job, "limit", "1");
-    const struct call call = {
-        .path = "/queue/runs", .query = query, .level = RUNS_LEVEL, .keep_quiet = true};
+    const struct call call = {.path = "/queue/runs", .query = query, .keep_quiet = true};
     int error = client_call(client, &call, out);
     free(query);
     return error;
@@ -107,7 +104,7 @@ int command_queue_runs(struct client *client, struct arguments *arguments)
         jobs_take_limit(arguments, &limit) != 0)
         return E_USAGE;
     char *query = URL_QUERY("key", key, "job", job);
-    const struct call call = {.path = "/queue/runs", .query = query, .level = RUNS_LEVEL};
+    const struct call call = {.path = "/queue/runs", .query = query};
     json_t *runs = json_array(), *page = NULL;
     bool has_more;
     int error =
@@ -142,8 +139,6 @@ static const char *runs_find_obstacle(const json_t *run)
         return "its last run is not 'completed'";
     if (!json_object_get(run, "value"))
         return "its run has only a preview of its value";
-    if (job_headers_show_fan_out(run))
-        return "it belongs to a fan_out";
     return NULL;
 }
 
@@ -155,7 +150,7 @@ static int runs_push(struct client *client, const char *key, const json_t *run)
         if (json_object_get(run, members[i]))
             CHECK(json_object_set(body, members[i], json_object_get(run, members[i])) == 0);
     value_shorten(body);
-    const struct call call = {.path = "/queue/push", .body = body, .needs_strict = true};
+    const struct call call = {.path = "/queue/push", .body = body};
     int error = client_call(client, &call, &answer);
     const char *job = json_string_value(json_object_get(answer, "job"));
     if (error == 0 && !job) {

@@ -6,7 +6,6 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/limits.h"
-#include "base/version.h"
 #include "insic/commands/jobs.h"
 #include "insic/net/url.h"
 #include "insic/text/input.h"
@@ -52,12 +51,8 @@ static int steps_find_first(struct client *client, const char *key, const char *
                             const char *origin, char **out)
 {
     char *query = URL_QUERY("key", key, "order_key", order_key, "values", "false"), *after = NULL;
-    const struct call call = {.path = "/queue/items",
-                              .query = query,
-                              .level = STEPS_LEVEL,
-                              .needs_strict = true, /* or it may list all keys */
-                              .keep_quiet = true,
-                              .may_miss = origin != NULL};
+    const struct call call = {
+        .path = "/queue/items", .query = query, .keep_quiet = true, .may_miss = origin != NULL};
     int error;
     do {
         json_t *items = json_array();
@@ -94,8 +89,7 @@ static int steps_send(struct client *client, json_t *signal, const char *job, bo
 {
     json_t *body = json_copy(signal);
     CHECK(json_object_set_new(body, "job", json_string(job)) == 0);
-    const struct call call = {
-        .path = "/queue/signal", .body = body, .level = STEPS_LEVEL, .may_miss = may_miss};
+    const struct call call = {.path = "/queue/signal", .body = body, .may_miss = may_miss};
     return client_call_ok(client, &call);
 }
 

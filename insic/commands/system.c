@@ -5,7 +5,6 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/model/token.h"
-#include "base/version.h"
 #include "insic/command.h"
 #include "insic/net/target.h"
 #include "insic/text/print.h"
@@ -65,27 +64,13 @@ static int api_add_flags(const struct arguments *arguments, json_t *body)
     return error != 0 ? error : command_add_duration(arguments, "--expires-in", body, "expires_in");
 }
 
-/* A release without ids has ignored the flags, so this deletes the key that it made, unseen. */
-static int api_undo_add(struct client *client, const char *key)
-{
-    json_t *answer = NULL;
-    const struct call call = {
-        .path = "/admin/api/delete", .body = json_pack("{s:s}", "key", key), .keep_quiet = true};
-    print_error("Error", "the server is too old for these flags: upgrade all nodes first");
-    int error = client_call(client, &call, &answer);
-    json_decref(answer);
-    return error != 0 ? error : E_IO;
-}
-
-static int api_print_key(struct client *client, const json_t *answer, bool has_flags)
+static int api_print_key(struct client *client, const json_t *answer)
 {
     const char *name = json_string_value(json_object_get(answer, "key_name"));
     const char *key = json_string_value(json_object_get(answer, "key"));
     const char *id = json_string_value(json_object_get(answer, "id"));
-    if (!name || !key)
+    if (!name || !key || !id)
         return client_refuse_answer();
-    if (has_flags && !id)
-        return api_undo_add(client, key);
     if (client->options->json) {
         print_json_value(stdout, answer);
         putchar('\n');
@@ -94,8 +79,7 @@ static int api_print_key(struct client *client, const json_t *answer, bool has_f
     fputs("API Key Name: ", stdout);
     terminal_print_name(stdout, slice_text(name));
     printf("\nAPI Key:      %s\n", key);
-    if (id)
-        printf("ID:           %s\n", id);
+    printf("ID:           %s\n", id);
     puts("OK");
     return 0;
 }
@@ -103,17 +87,16 @@ static int api_print_key(struct client *client, const json_t *answer, bool has_f
 int command_api_add(struct client *client, struct arguments *arguments)
 {
     json_t *answer = NULL, *body = json_pack("{s:s}", "key_name", arguments->list[0]);
-    struct call call = {.path = "/admin/api/create", .body = body, .keep_quiet = true};
+    const struct call call = {.path = "/admin/api/create", .body = body, .keep_quiet = true};
     int error = api_add_flags(arguments, body);
     error = error != 0 ? error : command_add_limits(arguments, body);
     if (error != 0) {
         json_decref(body);
         return error;
     }
-    call.level = json_object_get(body, "limits") ? NEW_LIMITS_LEVEL : 0;
     error = client_call(client, &call, &answer);
     if (error == 0)
-        error = api_print_key(client, answer, arguments->flag_count > 0);
+        error = api_print_key(client, answer);
     json_decref(answer);
     return error;
 }
@@ -133,11 +116,7 @@ int command_token(struct client *client, struct arguments *arguments)
     json_object_set_new(body, "expires_in", lifetime);
     if (arguments_flag(arguments, "--topic"))
         json_object_set_new(body, "topics", arguments_flag_texts(arguments, "--topic"));
-    const bool has_visitor = json_object_get(body, "subject") || json_object_get(body, "limits");
-    const struct call call = {.path = "/token",
-                              .body = body,
-                              .is_read = true,
-                              .level = has_visitor ? TOKEN_LIMITS_LEVEL : 0};
+    const struct call call = {.path = "/token", .body = body, .is_read = true};
     return client_call_member(client, &call, "token", JSON_STRING);
 }
 
@@ -240,7 +219,7 @@ static void api_list_print(json_t *rows)
     print_table_sparse(stdout, rows, members, titles, API_LIST_FIXED_COLUMNS, NULL);
 }
 
-/* Fetches the list page by page. A node of release 0.1.0 sends all keys at once. */
+/* Fetches the list page by page. */
 static int api_list_table(struct client *client)
 {
     const struct call call = {.path = "/admin/api/list", .query = ""};

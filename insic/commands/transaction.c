@@ -5,7 +5,6 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/limits.h"
-#include "base/version.h"
 #include "insic/command.h"
 #include "insic/text/input.h"
 #include "insic/text/json_text.h"
@@ -55,67 +54,6 @@ static int transaction_encode_file(struct buf *body, const char *path)
     return error;
 }
 
-/* Decodes the path, because some programs write a slash as "\/". */
-static bool transaction_calls_path(struct slice call, const char *path)
-{
-    struct slice text;
-    if (!json_text_member(call, "call", &text))
-        return false;
-    json_t *found = json_loadb(text.data, text.len, JSON_DECODE_ANY, NULL);
-    bool is_same = json_is_string(found) && strcmp(json_string_value(found), path) == 0;
-    json_decref(found);
-    return is_same;
-}
-
-/* Programs that encode a struct send these for the fields that they have not set. */
-static bool transaction_is_default(struct slice value)
-{
-    return slice_equal(value, slice_text("null")) || slice_equal(value, slice_text("false")) ||
-           slice_equal(value, slice_text("0")) || slice_equal(value, slice_text("{}"));
-}
-
-/* Returns the level of the fields of jobs that an older server would ignore, or 0. test_openapi.py
- * checks the list. It omits "max_length", "expire_after" and "no_dead", because scripts for 1.0.0
- * may send those to an older server, or through a proxy that hides the level. */
-static json_int_t transaction_level(struct slice body)
-{
-    static const struct {
-        const char *path, *field;
-        json_int_t level;
-    } newer[] = {{"/queue/push", "priority", JOBS_FIELDS_LEVEL},
-                 {"/queue/push", "unique", JOBS_FIELDS_LEVEL},
-                 {"/queue/nack", "dead", JOBS_FIELDS_LEVEL},
-                 {"/queue/new", "topics", JOBS_FIELDS_LEVEL},
-                 {"/queue/push", "order_key", ORDER_KEYS_LEVEL},
-                 {"/queue/new", "max_leased", ORDER_KEYS_LEVEL},
-                 {"/queue/new", "order_by_topic", ORDER_KEYS_LEVEL},
-                 {"/queue/push", "headers", HEADERS_LEVEL},
-                 {"/events", "headers", HEADERS_LEVEL},
-                 {"/queue/push", "expiry_delay", EXPIRY_DELAY_LEVEL},
-                 {"/queue/remove", "completed", QUEUE_COUNTERS_LEVEL},
-                 {"/queue/new", "rate_limit", RATE_LIMIT_LEVEL},
-                 {"/queue/new", "rate_per", RATE_LIMIT_LEVEL},
-                 {"/queue/new", "pause_for", RATE_LIMIT_LEVEL},
-                 {"/queue/push", "batch", BATCHES_LEVEL},
-                 {"/queue/batch/new", "key", BATCHES_LEVEL},
-                 {"/queue/batch/seal", "key", BATCHES_LEVEL},
-                 {"/queue/batch/cancel", "key", BATCHES_LEVEL},
-                 {"/queue/batch/delete", "key", BATCHES_LEVEL},
-                 {"/queue/new", "keep_runs", RUNS_LEVEL},
-                 {"/queue/push", "journal", STEPS_LEVEL},
-                 {"/queue/step", "key", STEPS_LEVEL},
-                 {"/queue/signal", "key", STEPS_LEVEL}};
-    struct slice calls, call = {0}, value;
-    json_int_t level = 0;
-    CHECK(json_text_member(body, "do", &calls));
-    while (json_text_next(calls, &call))
-        for (size_t i = 0; i < sizeof(newer) / sizeof(newer[0]); i++)
-            if (newer[i].level > level && json_text_member(call, newer[i].field, &value) &&
-                !transaction_is_default(value) && transaction_calls_path(call, newer[i].path))
-                level = newer[i].level;
-    return level;
-}
-
 /* ---- results ---- */
 
 /* The member of a result that is worth a line; NULL: the call only succeeded. */
@@ -149,13 +87,7 @@ static int transaction_print_result(json_t *result)
 static int transaction_send(struct client *client, const struct buf *body)
 {
     json_t *answer = NULL;
-    const json_int_t level = transaction_level(buf_slice(body));
-    const bool needs_strict = level >= HEADERS_LEVEL; /* a lenient attempt might ignore the field */
-    const struct call call = {.path = "/transaction",
-                              .text = body,
-                              .level = level,
-                              .needs_strict = needs_strict,
-                              .is_by_user = !needs_strict};
+    const struct call call = {.path = "/transaction", .text = body};
     int error = client_call(client, &call, &answer);
     if (error != 0)
         return error;

@@ -53,8 +53,6 @@ struct copy {
     json_int_t before;       /* the source has the writes below this index */
     uint64_t date_ms;        /* the date at which the source's time stands */
     json_int_t target_index; /* the last write of the target, when the copy began */
-    json_int_t target_level; /* 0: unknown */
-    json_int_t source_level; /* the same */
     json_t *new_queues;      /* an object: those that were created before their jobs are copied */
     struct copy_count counts[COPY_KINDS];
     uint64_t differing[COPY_OUTCOMES]; /* keys, by their outcome */

@@ -8,7 +8,6 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/hash.h"
-#include "base/version.h"
 #include "insic/command.h"
 #include "insic/copy/cache.h"
 #include "insic/copy/keys.h"
@@ -83,14 +82,11 @@ static int copy_tenant_find(struct copy *copy, json_t *limits)
     return E_CONFLICT;
 }
 
-/* A rescue node of an earlier level refuses the call, and has no batches. */
 static void copy_tenant_warn_of_batches(const struct copy *copy)
 {
     json_t *answer = NULL, *refusal = NULL;
-    const struct call call = {.path = "/queue/batch/list",
-                              .query = "?limit=1",
-                              .level = BATCHES_LEVEL,
-                              .refusal = &refusal};
+    const struct call call = {
+        .path = "/queue/batch/list", .query = "?limit=1", .refusal = &refusal};
     (void)client_call(copy->source.client, &call, &answer);
     const json_t *first = json_array_get(json_object_get(answer, "data"), 0);
     if (first)
@@ -184,7 +180,7 @@ static int copy_api_keys_except(json_t *keys, const json_t *except)
     return 0;
 }
 
-/* lifetime_ms: 0 for a key that never expires. The request is strict, as all with a body are. */
+/* lifetime_ms: 0 for a key that never expires. */
 static int copy_api_key_create(struct copy *copy, const json_t *row, uint64_t lifetime_ms)
 {
     static const char *const members[] = {"key_name", "hash", "rights", NULL};

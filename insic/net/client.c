@@ -161,7 +161,7 @@ static int client_code_of(const struct http_answer *answer, const char *type)
 /* Returns the words that follow call->subject in the message; NULL: the reason is not about it. */
 static const char *client_explain(const struct call *call, const char *reason)
 {
-    bool has_index = json_object_get(call->conditions, "index");
+    bool has_index = json_object_get(call->body, "index");
     if (strcmp(reason, "exists") == 0)
         return "already exists";
     if (strcmp(reason, "missing") == 0)
@@ -170,7 +170,7 @@ static const char *client_explain(const struct call *call, const char *reason)
         return "would fall below 0";
     if (strcmp(reason, "differs") != 0)
         return NULL;
-    if (has_index && json_object_get(call->conditions, "old_value"))
+    if (has_index && json_object_get(call->body, "old_value"))
         return "has another value or index";
     return has_index ? "was last written at another index" : "has another value";
 }
@@ -213,9 +213,8 @@ static int client_report_refusal(const struct call *call, const struct target *t
         print_error("Conflict", "%s %s", call->subject, what);
     else if (answer->status == 412 && call->conflict)
         print_error("Conflict", "%s (%s)", call->conflict, type);
-    else if (is_conflict) /* call->conflict knows nothing of conditions */
-        print_error("Conflict", "%s%s", place,
-                    call->conflict && !call->conditions ? call->conflict : message);
+    else if (is_conflict)
+        print_error("Conflict", "%s%s", place, call->conflict ? call->conflict : message);
     else
         print_error(client_code_of(answer, type) == E_CONFLICT ? "Conflict" : "Error", "%s%s (%s)",
                     place, message, type);
@@ -324,57 +323,7 @@ static int client_report_unread(const struct http_upload *upload)
     return print_file_error("read", upload->name);
 }
 
-static int client_report_unsent(struct client *client, const struct call *call,
-                                const struct failover_round *round)
-{
-    for (unsigned i = 0; i < round->made; i++) {
-        if (round->attempts[i].error != E_UPGRADE_PENDING)
-            continue;
-        if (call->needs_strict && call->level == 0)
-            print_error(
-                "Error",
-                "%s is too old for these flags; ask a node that is upgraded (UPGRADE_PENDING)",
-                round->attempts[i].target->name);
-        else if (call->level > 0)
-            print_error("Error", "the cluster cannot do this until all nodes are upgraded; nothing "
-                                 "was written (UPGRADE_PENDING)");
-        else if (call->conditions)
-            print_error("Error", "the cluster cannot obey these flags until all nodes are "
-                                 "upgraded; nothing was written (UPGRADE_PENDING)");
-        else
-            print_error("Error", "the value is not UTF-8, and the cluster takes only text until "
-                                 "all nodes are upgraded (UPGRADE_PENDING)");
-        return E_IO;
-    }
-    return client_report_unreachable(client, round->attempts, round->made);
-}
-
 /* ---- calls ---- */
-
-/* Makes the body with the conditions in it, and the transaction that can replace it. Values are
- * encoded in place, so each form gets its own copies. */
-static void client_encode_conditions(const struct call *call, struct buf *body,
-                                     struct condition_checks *checks)
-{
-    json_t *conditions = json_deep_copy(call->conditions), *write = json_deep_copy(call->body);
-    if (write)
-        value_append_json(body, write);
-    else
-        CHECK(buf_append(body, call->text->data, call->text->len) == 0);
-    condition_encode_checks(checks, call->path, json_object_get(write, "key"), buf_slice(body),
-                            call->conditions);
-    if (write) {
-        buf_clear(body);
-        CHECK(json_object_update(call->body, conditions) == 0);
-        value_append_json(body, call->body);
-    } else {
-        size_t joint = --body->len; /* "}{" becomes "," */
-        value_append_json(body, conditions);
-        body->data[joint] = ',';
-    }
-    json_decref(write);
-    json_decref(conditions);
-}
 
 static void client_note_problem(struct client *client, const struct client_attempt *attempt,
                                 const json_t *refusal)
@@ -437,24 +386,19 @@ static int client_take_quietly(struct client *client, const struct call *call,
 int client_call(struct client *client, const struct call *call, json_t **out)
 {
     struct buf own;
-    struct condition_checks checks = {.place = 0};
     struct failover_round round;
     int error;
     buf_init(&own, CLIENT_BODY_BYTES_MAX);
-    buf_init(&checks.body, CLIENT_BODY_BYTES_MAX);
-    if (call->conditions)
-        client_encode_conditions(call, &own, &checks);
-    else if (call->body)
+    if (call->body)
         value_append_json(&own, call->body);
-    json_decref(call->body);
-    failover_send(client, call, own.len > 0 ? &own : call->text, &checks, &round);
+    failover_send(client, call, call->body ? &own : call->text, &round);
     const struct client_attempt *counts = round.counts;
     if (call->refusal)
         error = client_take_quietly(client, call, &round, out);
     else if (call->upload && call->upload->error != 0)
         error = client_report_unread(call->upload);
     else if (!counts)
-        error = client_report_unsent(client, call, &round);
+        error = client_report_unreachable(client, round.attempts, round.made);
     else if (counts->error != 0)
         error = client_report_unknown(counts);
     else
@@ -463,21 +407,8 @@ int client_call(struct client *client, const struct call *call, json_t **out)
         client_note_problem(client, counts ? counts : &round.attempts[round.made - 1],
                             *call->refusal);
     failover_round_fini(&round);
-    json_decref(call->conditions);
-    buf_fini(&checks.body);
+    json_decref(call->body);
     buf_fini(&own);
-    return error;
-}
-
-int client_check_flag(struct client *client, const char *flag, json_int_t needed, bool *out_applies)
-{
-    struct failover_round round;
-    const struct client_level *level = failover_ask_level(client, &round);
-    int error = level ? 0 : client_report_unreachable(client, round.attempts, round.made);
-    failover_round_fini(&round);
-    *out_applies = level && (level->number >= needed || (flag && level->is_checked_there));
-    if (level && flag && !*out_applies)
-        print_error("Warning", "%s has no effect until all nodes are upgraded", flag);
     return error;
 }
 

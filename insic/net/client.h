@@ -16,12 +16,6 @@
 #define CLIENT_BATCH_BYTES (256u << 10) /* far below limits.maxBody, unless one item is longer */
 #define CLIENT_PROBLEM_BYTES 1024
 
-struct client_level { /* the cluster's level, as one server reported it */
-    bool is_known;
-    bool is_checked_there; /* unknown, but the server refuses what its level forbids */
-    json_int_t number;
-};
-
 #define CLIENT_NAME_BYTES 16 /* random, of an idempotency key or a slot */
 
 struct client_slot { /* one is enough, because a client makes one call at a time */
@@ -39,11 +33,9 @@ struct client {
     char token[TARGET_TOKEN_BYTES];
     struct insic_http *http;
     struct probe *probe;
-    struct client_level levels[LIMIT_NODES]; /* indexed by target */
-    bool has_called; /* so the next call may get a connection that has died since */
+    bool is_alive[LIMIT_NODES]; /* the target has responded to a probe before a write */
+    bool has_called;            /* so the next call may get a connection that has died since */
     bool was_served; /* the cluster has served a call, so the token and an endpoint were right */
-    bool has_keys;   /* the cluster knows idempotency keys */
-    bool has_slots;  /* the cluster knows slots */
     struct client_slot slot;
     /* The error text of the last failed call that had `refusal`, for the caller's report. */
     char problem[CLIENT_PROBLEM_BYTES];
@@ -61,21 +53,19 @@ void client_disconnect(struct client *client);
 void client_prefer(struct client *client, const char *id);
 
 struct call {
-    const char *path;       /* "/get" */
-    const char *query;      /* "?key=a", or the key of a blob; NULL: none */
-    json_t *body;           /* POST body; the call frees it. NULL: see text */
-    const struct buf *text; /* POST body as JSON text; if NULL too: a GET */
-    json_t *conditions;     /* apply to body or text (condition.h); the call frees it. NULL: none */
-    json_int_t level;       /* cluster level that the write's fields need; 0: any */
-    const char *method;     /* "DELETE", with an empty text; NULL: GET, POST or PUT */
-    const char *header;     /* one more, such as "If-Match: *"; NULL: none */
+    const char *path;           /* "/get" */
+    const char *query;          /* "?key=a", or the key of a blob; NULL: none */
+    json_t *body;               /* POST body; the call frees it. NULL: see text */
+    const struct buf *text;     /* POST body as JSON text; if NULL too: a GET */
+    const char *method;         /* "DELETE", with an empty text; NULL: GET, POST or PUT */
+    const char *header;         /* one more, such as "If-Match: *"; NULL: none */
     struct http_upload *upload; /* PUT body; --timeout then limits each pause */
     const char *token;          /* NULL: the client's */
     const char *missing;        /* message for 404 NOT_FOUND; NULL: use the server's */
     const char *conflict;       /* message for 409 CONFLICT or 412; NULL: use the server's */
-    const char *subject; /* "key 'a'", for a CONFLICT that names its reason; NULL: see conflict */
-    uint64_t timeout_ms; /* instead of --timeout; 0: --timeout */
-    json_t **refusal;    /* takes a refusal, and errors are not reported; NULL: they are */
+    const char *subject;        /* "key 'a'", for a CONFLICT that names its reason; NULL: none */
+    uint64_t timeout_ms;        /* instead of --timeout; 0: --timeout */
+    json_t **refusal;           /* takes a refusal, and errors are not reported; NULL: they are */
     /* Time for which the server may hold the request, beyond --timeout. A GET needs a query, to
      * which each attempt adds the remaining time as "wait". */
     uint64_t hold_ms;
@@ -87,15 +77,11 @@ struct call {
     bool may_abandon; /* the call leaves a failed server even without a key; the caller recovers */
     bool is_urgent;   /* the caller soon tries again, so the call waits for nothing but responses */
     bool is_read;     /* the call has a body, but any server may get it again without harm */
-    bool needs_strict; /* skip older servers, which would ignore a part of it */
-    bool is_strict;    /* a server must refuse the fields of `text` that it does not know */
-    bool is_lenient;   /* a server may ignore the fields of `body` that it does not know */
-    bool is_by_user;   /* the user wrote the text, so report a field that the server ignores */
-    bool is_leased;    /* a pop with a lease, which takes an idempotency key */
-    bool raw;          /* print the member without a newline */
-    bool is_text;      /* the response is text: a JSON string in *out, never printed */
-    bool keep_quiet;   /* do not print the response with -o json, unless it is a refusal */
-    bool may_miss;     /* return E_NOT_FOUND for a missing item or queue, but print nothing of it */
+    bool is_leased;   /* a pop with a lease, which takes an idempotency key */
+    bool raw;         /* print the member without a newline */
+    bool is_text;     /* the response is text: a JSON string in *out, never printed */
+    bool keep_quiet;  /* do not print the response with -o json, unless it is a refusal */
+    bool may_miss;    /* return E_NOT_FOUND for a missing item or queue, but print nothing of it */
 };
 
 /* Returns 0 with the response in *out; the caller decrefs it. Otherwise it has reported the error:
@@ -103,12 +89,6 @@ struct call {
  * for any other refusal. With -o json it has printed the response, also that of a refusal.
  * A call with `refusal` gets E_BUSY for a proxy's refusal, and for an E_DENIED that may pass. */
 int client_call(struct client *client, const struct call *call, json_t **out);
-
-/* For a field that is safe to leave out: finds whether the cluster has the level that it needs. If
- * the user has asked for it with `flag`, a lower level gets a warning, and a node that does not
- * know the level yet decides itself. flag may be NULL. Returns an error like client_call. */
-int client_check_flag(struct client *client, const char *flag, json_int_t needed,
-                      bool *out_applies);
 
 /* Whether a refusal, which may be NULL, has this error_type. */
 bool client_refusal_is(const json_t *refusal, const char *type);

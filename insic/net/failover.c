@@ -11,10 +11,7 @@
 #include "base/error.h"
 #include "base/hash.h"
 #include "base/model/token.h"
-#include "base/version.h"
-#include "insic/text/json_text.h"
 #include "insic/text/print.h"
-#include "insic/text/value.h"
 
 #define FAILOVER_SHORT_BYTES 65536u /* a body up to this size takes no time to send */
 #define FAILOVER_BYTES_PER_MS 256   /* the slowest link that longer bodies allow for */
@@ -30,11 +27,8 @@ struct failover {
     struct client *client;
     const struct call *call;
     const struct buf *body;
-    const struct condition_checks *checks;
-    bool uses_checks;                      /* checks->body replaces body */
     char key[2 * CLIENT_NAME_BYTES + 1];   /* "": the call takes none */
     char slot[2 * CLIENT_NAME_BYTES + 22]; /* "<name>:<number>"; "": the call takes none */
-    bool has_chosen;                       /* whether it takes a slot */
     uint64_t begin_ms, timeout_ms, deadline_ms;
     bool may_be_disconnected; /* the only server's connection may be dead: leave time to redial */
     bool is_repeated;         /* the write may have happened, so its request must stay the same */
@@ -88,16 +82,11 @@ static bool failover_is_refusal(const struct client_attempt *attempt, long statu
     return found;
 }
 
-/* Releases before 0.4.0 give no reason, and end the message in this way. */
 bool failover_lacks_path(const struct http_answer *answer)
 {
-    static const char end[] = "no such path";
-    json_t *json = answer->status == 404 ? http_answer_json(answer) : NULL;
+    json_t *json = answer->status == 404 ? http_answer_json(answer) : nullptr;
     const char *reason = json_string_value(json_object_get(json, "reason"));
-    const char *message = json_string_value(json_object_get(json, "message"));
-    size_t len = message ? strlen(message) : 0;
-    bool lacks = reason ? strcmp(reason, "path") == 0
-                        : len >= strlen(end) && strcmp(message + len - strlen(end), end) == 0;
+    const bool lacks = reason && strcmp(reason, "path") == 0;
     json_decref(json);
     return lacks;
 }
@@ -174,86 +163,30 @@ static void failover_probe(struct failover *failover, const char *path,
     attempt->answer.sent = false; /* nothing of the write */
 }
 
-/* A proxy may hide /healthz. Since 0.5.0, each response to a request with an idempotency key has
- * the level too. */
-static void failover_ping(const struct failover *failover, struct client_attempt *attempt,
-                          unsigned left)
+/* Keeps a write away from a frozen server, and from a proxy that reaches no node, where its outcome
+ * would be unknown. A write with a key takes that risk at its first server, which saves a request.
+ * A proxy may also hide /healthz. False: the attempt is over. */
+static bool failover_is_alive(struct failover *failover, struct client_attempt *attempt,
+                              unsigned left)
 {
-    uint64_t timeout_ms = failover_probe_ms(failover, left);
-    const struct http_request request = {.target = attempt->target,
-                                         .path = CLIENT_API "/ping",
-                                         .query = "",
-                                         .token = failover->client->token,
-                                         .key = "level",
-                                         .timeout_ms = timeout_ms,
-                                         .connect_ms = timeout_ms};
-    http_answer_fini(&attempt->answer);
-    (void)http_send(failover->client->http, &request, &attempt->answer);
-}
-
-/* Release 0.1.0 names no level. A node that has had no leader since its start does not know it,
- * and is the last choice. So is a proxy that reaches no node, where a write would have no key and
- * an unknown outcome. False: the attempt has failed. */
-static bool failover_learn_level(struct failover *failover, struct client_attempt *attempt,
-                                 struct client_level *level, unsigned left)
-{
+    struct client *client = failover->client;
+    bool *is_alive = &client->is_alive[failover->present];
+    const bool is_first = left == client->targets.count;
+    if (*is_alive || client->targets.count == 1 || failover->is_repeated ||
+        (failover->key[0] && is_first))
+        return true;
     failover_probe(failover, CLIENT_API "/healthz", attempt, left);
     if (attempt->error != 0)
         return false;
-    json_t *json = http_answer_json(&attempt->answer);
-    bool is_waiting = json_is_false(json_object_get(json, "level_known"));
-    level->is_known = attempt->answer.status == 200 && json_is_object(json) && !is_waiting;
-    level->number = json_integer_value(json_object_get(json, "level"));
-    level->is_checked_there = is_waiting;
-    if (attempt->answer.status != 200 || !json_is_object(json)) {
-        failover_ping(failover, attempt, left);
-        level->number = attempt->answer.level;
-        level->is_known |= level->number > 0;
-    }
-    failover->client->has_keys |= level->number >= IDEMPOTENCY_KEYS_LEVEL;
-    failover->client->has_slots |= level->number >= SLOTS_LEVEL;
-    json_decref(json);
-    if (left > 1 && (is_waiting || failover_is_lost(&attempt->answer))) {
-        level->is_known = false;
+    *is_alive = !failover_is_lost(&attempt->answer);
+    if (!*is_alive && left > 1) {
         attempt->error = E_NO_LEADER;
         snprintf(attempt->answer.problem, sizeof(attempt->answer.problem),
-                 is_waiting ? "it has had no leader since its start" : "its proxy reaches no node");
+                 "its proxy reaches no node");
         return false;
     }
     http_answer_fini(&attempt->answer);
     return true;
-}
-
-/* An older server would ignore "encoding", and store the base64 as text. */
-static json_int_t failover_needed_level(const struct failover *failover)
-{
-    if (failover->call->level > 0)
-        return failover->call->level;
-    if (failover->call->conditions)
-        return failover->uses_checks ? TRANSACTIONS_LEVEL : CONDITIONS_LEVEL;
-    bool has_bytes = failover->call->body && value_is_encoded_in(buf_slice(failover->body));
-    return has_bytes ? BINARY_VALUES_LEVEL : 0;
-}
-
-/* Decides whether the server gets the write, and in which form. False: the attempt is over. */
-static bool failover_prepare_write(struct failover *failover, struct client_attempt *attempt,
-                                   unsigned left)
-{
-    struct client *client = failover->client;
-    struct client_level *level = &client->levels[attempt->target - client->targets.list];
-    json_int_t needed = failover_needed_level(failover);
-    bool asks = level->is_known ? level->number < needed
-                                : needed > 0 || failover->key[0] || client->targets.count > 1;
-    if (asks && !failover_learn_level(failover, attempt, level, left))
-        return false;
-    if (!failover->is_repeated)
-        failover->uses_checks = failover->checks->body.len > 0 && level->number < CONDITIONS_LEVEL;
-    /* A server that does not know transactions refuses them, so an unknown level does no harm. */
-    if (level->number >= failover_needed_level(failover) || level->is_checked_there ||
-        (failover->uses_checks && !level->is_known))
-        return true;
-    *attempt = (struct client_attempt){.target = attempt->target, .error = E_UPGRADE_PENDING};
-    return false;
 }
 
 /* ---- keys and slots ---- */
@@ -265,13 +198,12 @@ static void failover_make_name(char out[2 * CLIENT_NAME_BYTES + 1])
     hash_hex(bytes, sizeof(bytes), out);
 }
 
-/* Servers ignore the slot of a pop, and of an acquisition that waits. */
-static void failover_choose_slot(struct failover *failover)
+/* Gives the call a new key. Servers ignore the slot of a pop, and of an acquisition that waits. */
+static void failover_take_key(struct failover *failover)
 {
-    const struct call *call = failover->call;
     struct client_slot *slot = &failover->client->slot;
-    failover->has_chosen = true;
-    if (!failover->key[0] || !failover->client->has_slots || call->is_leased || call->hold_ms > 0)
+    failover_make_name(failover->key);
+    if (failover->call->is_leased || failover->call->hold_ms > 0)
         return;
     if (slot->owner != getpid()) {
         *slot = (struct client_slot){.owner = getpid()};
@@ -280,28 +212,11 @@ static void failover_choose_slot(struct failover *failover)
     snprintf(failover->slot, sizeof(failover->slot), "%s:%" PRIu64, slot->name, ++slot->number);
 }
 
-/* A clone of this machine may have used the slot, or a restore may have lowered the level. */
+/* A clone of this machine has used the slot. */
 static bool failover_slot_is_refused(const struct failover *failover,
                                      const struct client_attempt *attempt)
 {
-    return failover->slot[0] && attempt &&
-           (failover_is_refusal(attempt, 422, "KEY_REUSED") ||
-            failover_is_refusal(attempt, 503, "UPGRADE_PENDING"));
-}
-
-static void failover_learn_from(struct failover *failover, const struct client_attempt *attempt)
-{
-    struct client *client = failover->client;
-    client->has_slots |= attempt->answer.level >= SLOTS_LEVEL;
-    failover->was_refused |=
-        attempt->error == 0 && !failover_is_refusal(attempt, 422, "KEY_REUSED");
-    if (!failover_slot_is_refused(failover, attempt))
-        return;
-    client->slot.owner = 0;
-    if (attempt->answer.status == 503) {
-        client->has_slots = false;
-        memset(client->levels, 0, sizeof(client->levels));
-    }
+    return failover->slot[0] && attempt && failover_is_refusal(attempt, 422, "KEY_REUSED");
 }
 
 /* ---- one round ---- */
@@ -352,63 +267,6 @@ static void failover_set_times(const struct failover *failover, struct http_requ
     }
 }
 
-/* Whether a field is null in each call of a transaction that has it. */
-static bool failover_is_unset(struct slice body, const char *name)
-{
-    struct slice calls = {0}, call = {0}, value;
-    bool is_found = false;
-    (void)json_text_member(body, "do", &calls);
-    while (json_text_next(calls, &call)) {
-        if (!json_text_member(call, name, &value))
-            continue;
-        if (!slice_equal(value, slice_text("null")))
-            return false;
-        is_found = true;
-    }
-    return is_found;
-}
-
-/* Releases before 0.8.0 name an unknown field only in the message. Adds their missing members. */
-static void failover_complete_old_refusal(json_t *refusal, const char *message)
-{
-    static const char before[] = "unknown field '";
-    const char *name = strstr(message, before);
-    if (!name || json_object_get(refusal, "unknown_field"))
-        return;
-    name += strlen(before);
-    json_object_set_new(refusal, "unknown_field", json_stringn(name, strcspn(name, "'")));
-    if (strstr(name, "did you mean"))
-        json_object_set_new(refusal, "suggestion", json_true());
-}
-
-/* Whether a refusal is for an unknown field that cannot be a misspelled condition. */
-static bool failover_may_ignore(const json_t *refusal, struct slice body)
-{
-    const char *name = json_string_value(json_object_get(refusal, "unknown_field"));
-    return name && strncmp(name, "if", 2) != 0 &&
-           (!json_object_get(refusal, "suggestion") || failover_is_unset(body, name));
-}
-
-/* After a strict request was refused for an unknown field, sends it without that demand, unless the
- * field may be a misspelled condition. The key is the same, so the write still happens once. */
-static void failover_try_leniently(struct client *client, struct http_request *request,
-                                   struct client_attempt *attempt)
-{
-    CHECK(request->body != NULL);
-    json_t *refusal = http_answer_json(&attempt->answer);
-    const char *message = json_string_value(json_object_get(refusal, "message"));
-    if (message)
-        failover_complete_old_refusal(refusal, message);
-    if (message && failover_may_ignore(refusal, buf_slice(request->body))) {
-        http_answer_fini(&attempt->answer);
-        request->is_strict = false;
-        attempt->error = http_send(client->http, request, &attempt->answer);
-        if (attempt->error != 0 || attempt->answer.status != 400)
-            print_error("Warning", "%s; the server ignores it", message);
-    }
-    json_decref(refusal);
-}
-
 /* A read waits only for the rest of its time. It leaves all servers but the last after their share
  * of --timeout, so it may need them again. */
 static void failover_try_waiting_read(struct failover *failover, struct http_request request,
@@ -429,28 +287,21 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
     struct client *client = failover->client;
     const struct call *call = failover->call;
     char path[CLIENT_PATH_BYTES];
-    if ((failover_writes_body(failover) || call->upload || call->level > 0) &&
-        !failover_prepare_write(failover, attempt, left))
+    if ((failover_writes_body(failover) || call->upload) &&
+        !failover_is_alive(failover, attempt, left))
         return;
-    if (!failover->has_chosen)
-        failover_choose_slot(failover);
-    CHECK((size_t)snprintf(path, sizeof(path), "%s%s", CLIENT_API,
-                           failover->uses_checks ? "/transaction" : call->path) < sizeof(path));
-    struct http_request request = {
-        .target = attempt->target,
-        .path = path,
-        .query = call->query ? call->query : "",
-        .token = call->token ? call->token : client->token,
-        .method = call->method,
-        .header = call->header,
-        .is_strict = (call->body != NULL && !call->is_lenient) || call->is_strict ||
-                     call->is_by_user || call->needs_strict || (call->upload && call->level > 0),
-        .body = failover->uses_checks ? &failover->checks->body : failover->body,
-        .upload = call->upload,
-        .key = client->has_keys && failover->key[0] ? failover->key : NULL,
-        .slot = failover->slot[0] ? failover->slot : NULL};
-    if (failover->has_waited)
-        request.body = call->without_wait;
+    CHECK((size_t)snprintf(path, sizeof(path), CLIENT_API "%s", call->path) < sizeof(path));
+    struct http_request request = {.target = attempt->target,
+                                   .path = path,
+                                   .query = call->query ? call->query : "",
+                                   .token = call->token ? call->token : client->token,
+                                   .method = call->method,
+                                   .header = call->header,
+                                   .body =
+                                       failover->has_waited ? call->without_wait : failover->body,
+                                   .upload = call->upload,
+                                   .key = failover->key[0] ? failover->key : NULL,
+                                   .slot = failover->slot[0] ? failover->slot : NULL};
     if (call->upload) {
         failover_try_upload(client, &request, attempt);
         return;
@@ -461,24 +312,14 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
         return;
     }
     bool can_move = left > 1 && (!failover_writes(failover) || request.key || call->may_abandon);
-    const struct client_level *level = &client->levels[attempt->target - client->targets.list];
-    /* A proxy that hides the level may also hide a success, and the next server gets the key. */
-    if (!level->is_known && failover->key[0])
-        request.key = failover->key;
     uint64_t sent_ms = clock_boot_ms();
     bool has_moved = failover_request(failover, request, attempt, can_move);
     if (has_moved && call->is_leased && !call->without_wait) /* the call begins its wait again */
         failover->deadline_ms += failover_least(clock_boot_ms() - sent_ms, call->hold_ms);
-    /* A server that does not know its level yet may be too old for a field that the call needs. */
-    bool has_level = level->number >= call->level;
-    if (call->is_by_user && has_level && attempt->error == 0 && attempt->answer.status == 400)
-        failover_try_leniently(client, &request, attempt);
-    failover_learn_from(failover, attempt);
-    if (attempt->error == 0 && failover->uses_checks)
-        condition_unwrap(&attempt->answer.body, failover->checks->place);
-    if (attempt->error == 0 && attempt->answer.status == 200 && call->needs_strict &&
-        !attempt->answer.is_strict)
-        attempt->error = E_UPGRADE_PENDING;
+    if (failover_slot_is_refused(failover, attempt))
+        client->slot.owner = 0;
+    else
+        failover->was_refused |= attempt->error == 0;
 }
 
 bool failover_skips_silent(const struct client *client, const struct client_attempt *first,
@@ -713,7 +554,7 @@ static void failover_run(struct failover *failover, struct failover_round *round
         failover_try_all(failover, round);
     }
     CHECK(round->made > 0);
-    if (!failover->key[0] || !failover->client->has_keys || !failover_is_unknown(round->counts))
+    if (!failover->key[0] || !failover_is_unknown(round->counts))
         return;
     if (failover->has_moved && call->without_wait)
         failover_repeat_wait(failover, round);
@@ -721,45 +562,32 @@ static void failover_run(struct failover *failover, struct failover_round *round
         failover_repeat(failover, round);
 }
 
-/* One node may refuse a copy that another has applied, so UPGRADE_PENDING alone proves nothing. */
-static bool failover_has_lost_slots(struct client *client)
-{
-    struct failover_round round;
-    const struct client_level *level = failover_ask_level(client, &round);
-    failover_round_fini(&round);
-    return level && level->is_known && level->number < SLOTS_LEVEL;
-}
-
 /* Sends a write whose slot was refused under a new key, if no server can have applied it. */
 static void failover_replace_slot(struct failover *failover, struct failover_round *round)
 {
     struct client_attempt *refused = round->counts;
-    if (refused->answer.status == 503 && !failover_has_lost_slots(failover->client))
-        return;
-    if (refused->answer.status == 422 && failover->was_refused) {
+    if (failover->was_refused) {
         refused->error = E_OUTCOME_UNKNOWN;
         snprintf(refused->answer.problem, sizeof(refused->answer.problem),
                  "a clone of this machine has used its slot");
         return;
     }
     failover_round_fini(round);
-    failover_make_name(failover->key);
-    failover->slot[0] = '\0';
-    failover->has_chosen = false;
+    failover_take_key(failover);
     failover_run(failover, round);
 }
 
 void failover_send(struct client *client, const struct call *call, const struct buf *body,
-                   const struct condition_checks *checks, struct failover_round *round)
+                   struct failover_round *round)
 {
-    struct failover failover = {.client = client, .call = call, .body = body, .checks = checks};
+    struct failover failover = {.client = client, .call = call, .body = body};
     failover.begin_ms = clock_boot_ms();
     failover.timeout_ms = call->timeout_ms ? call->timeout_ms : client->options->timeout_ms;
     failover.deadline_ms =
         failover.begin_ms +
         (call->line_ms > 0 ? call->line_ms : failover.timeout_ms + call->hold_ms);
     if (!call->is_read && failover_takes_key(call, body))
-        failover_make_name(failover.key);
+        failover_take_key(&failover);
     bool has_one_connection = client->targets.count == 1 && client->has_called;
     if (has_one_connection && call->is_urgent)
         http_disconnect(client->http);
@@ -769,24 +597,6 @@ void failover_send(struct client *client, const struct call *call, const struct 
     if (failover_slot_is_refused(&failover, round->counts)) /* no response was lost */
         failover_replace_slot(&failover, round);
     http_leave_line(client->http);
-}
-
-const struct client_level *failover_ask_level(struct client *client, struct failover_round *round)
-{
-    uint64_t timeout_ms = client->options->timeout_ms;
-    struct failover failover = {
-        .client = client, .timeout_ms = timeout_ms, .deadline_ms = clock_boot_ms() + timeout_ms};
-    const struct client_level *found = NULL;
-    failover_begin_round(&failover, round);
-    for (unsigned left = client->targets.count; left > 0 && !(found && found->is_known); left--) {
-        struct client_attempt *attempt = failover_begin_attempt(&failover, round);
-        struct client_level *level = &client->levels[failover.present];
-        if (failover_learn_level(&failover, attempt, level, left)) {
-            client->first = failover.present;
-            found = level;
-        }
-    }
-    return found;
 }
 
 bool failover_find_reason(struct client *client, const struct client_attempt *attempts,

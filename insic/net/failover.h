@@ -8,13 +8,9 @@
  * while the others elect a leader.
  *
  * A write that may have happened is repeated only with an idempotency key, until its outcome is
- * known. Servers of releases that don't know such keys would apply it again. So before its first
- * write to a server, insic asks it for the cluster's level, which never goes down. That question
- * also keeps writes away from a server that is frozen.
- *
- * From level 4 on such a write also takes the client's slot, so that it uses up no key. A call
- * chooses once, at its first request: a repetition in the other form could be applied again. It
- * takes a new key only if its first response shows a clone, or if a restore has lowered the level.
+ * known. It also takes the client's slot, so that it uses up no key. It takes a new key only if its
+ * first response shows a clone. With several servers, a probe keeps other writes away from a frozen
+ * one.
  *
  * A single endpoint may be a load balancer, and the node behind a kept connection may have died. So
  * that connection does not get all the time, and an urgent call does not use it.
@@ -23,7 +19,6 @@
 #define INSI_INSIC_NET_FAILOVER_H
 
 #include "insic/net/client.h"
-#include "insic/text/condition.h"
 
 struct failover_round { /* a round of attempts, at most one per server */
     struct client_attempt attempts[LIMIT_NODES];
@@ -33,11 +28,9 @@ struct failover_round { /* a round of attempts, at most one per server */
     struct client_attempt *counts;
 };
 
-/* body: the JSON of a POST, or NULL. checks: its form for a server that would ignore its
- * conditions. An attempt has the error E_UPGRADE_PENDING if the level of the server is too low for
- * the call. Call failover_round_fini afterwards. */
+/* body: the JSON of a POST, or NULL. Call failover_round_fini afterwards. */
 void failover_send(struct client *client, const struct call *call, const struct buf *body,
-                   const struct condition_checks *checks, struct failover_round *round);
+                   struct failover_round *round);
 void failover_round_fini(struct failover_round *round);
 
 /* Whether the response is a 404 for the path, not for a key. */
@@ -55,9 +48,5 @@ bool failover_skips_silent(const struct client *client, const struct client_atte
  * http_answer_fini. */
 bool failover_find_reason(struct client *client, const struct client_attempt *attempts,
                           unsigned count, struct client_attempt *out);
-
-/* Returns the level of the first server that knows it, or of the last to respond. NULL: none has
- * responded, and the round has the attempts. Call failover_round_fini in every case. */
-const struct client_level *failover_ask_level(struct client *client, struct failover_round *round);
 
 #endif

@@ -20,10 +20,7 @@
 #define FOLLOWING_PAUSE_MS 100
 #define FOLLOWING_PAUSE_MAX_MS 2000
 
-/* insic asks for a ping this often. Servers before 0.4.0 ignore that, and send one every
- * sessions.pingInterval. Without a configuration insic does not know that setting. */
-#define FOLLOWING_PING_MS 2000
-#define FOLLOWING_SILENCE_MS 300000
+#define FOLLOWING_PING_MS 2000 /* insic asks for a ping this often */
 #define FOLLOWING_LATE_PINGS 2
 #define FOLLOWING_LATE_MS 1000
 
@@ -65,13 +62,12 @@ static int following_on_bytes(void *arg, struct slice bytes)
     return print_finish() != 0 || error != 0 ? E_IO : 0;
 }
 
-/* asked_ms: the interval of pings that the server has agreed to; UINT64_MAX: none. */
-static uint64_t following_silence_ms(const struct client *client, uint64_t asked_ms)
+/* A shorter sessions.pingInterval overrides the interval that insic asks for. */
+static uint64_t following_silence_ms(const struct client *client)
 {
-    uint64_t ping_ms = client->configured ? client->config.sessions.ping_interval_ms : UINT64_MAX;
-    ping_ms = asked_ms < ping_ms ? asked_ms : ping_ms;
-    return ping_ms == UINT64_MAX ? FOLLOWING_SILENCE_MS
-                                 : FOLLOWING_LATE_PINGS * ping_ms + FOLLOWING_LATE_MS;
+    const uint64_t set_ms = client->config.sessions.ping_interval_ms;
+    const bool is_shorter = client->configured && set_ms < FOLLOWING_PING_MS;
+    return FOLLOWING_LATE_PINGS * (is_shorter ? set_ms : FOLLOWING_PING_MS) + FOLLOWING_LATE_MS;
 }
 
 static void following_request(struct following *following, struct client_attempt *attempt)
@@ -95,9 +91,7 @@ static void following_request(struct following *following, struct client_attempt
     const struct http_stream stream = {.type = "text/event-stream",
                                        .on_bytes = following_on_bytes,
                                        .arg = following,
-                                       .silence_ms = following_silence_ms(client, UINT64_MAX),
-                                       .pinged_silence_ms =
-                                           following_silence_ms(client, FOLLOWING_PING_MS)};
+                                       .silence_ms = following_silence_ms(client)};
     attempt->error = http_stream(client->http, &request, &stream, &attempt->answer);
     buf_fini(&query);
 }

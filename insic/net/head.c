@@ -8,11 +8,10 @@
 
 #include "base/buf.h"
 
-static const char *const head_names[HEAD_FIELD_COUNT] = {
-    [HEAD_RETRY] = "Retry-After:",  [HEAD_PREFERENCE] = "Preference-Applied:",
-    [HEAD_LEVEL] = "Insi-Level:",   [HEAD_NODE] = "Insi-Node:",
-    [HEAD_ABSENT] = "Insi-Absent:", [HEAD_LEARNER] = "Insi-Learner:",
-    [HEAD_PING] = "Ping-Interval:"};
+static const char *const head_names[HEAD_FIELD_COUNT] = {[HEAD_RETRY] = "Retry-After:",
+                                                         [HEAD_NODE] = "Insi-Node:",
+                                                         [HEAD_ABSENT] = "Insi-Absent:",
+                                                         [HEAD_LEARNER] = "Insi-Learner:"};
 
 size_t head_on_line(char *line, size_t size, size_t count, void *arg)
 {

@@ -11,16 +11,7 @@
 
 #define HEAD_BYTES_MAX (1u << 20) /* libcurl stores trailers, and some versions have no limit */
 
-enum head_field {
-    HEAD_RETRY,
-    HEAD_PREFERENCE,
-    HEAD_LEVEL,
-    HEAD_NODE,
-    HEAD_ABSENT,
-    HEAD_LEARNER,
-    HEAD_PING,
-    HEAD_FIELD_COUNT
-};
+enum head_field { HEAD_RETRY, HEAD_NODE, HEAD_ABSENT, HEAD_LEARNER, HEAD_FIELD_COUNT };
 
 struct head {
     size_t bytes; /* the size of all lines; above HEAD_BYTES_MAX, the request fails */

@@ -18,6 +18,7 @@
 #include "base/version.h"
 #include "insic/net/head.h"
 #include "insic/net/lookup.h"
+#include "insic/net/repeat.h"
 #include "insic/text/print.h"
 
 /* The largest value with every byte escaped ("\u0001"), and the JSON around it. */
@@ -31,8 +32,7 @@
 #define HTTP_KEEPALIVE_IDLE_S 15L
 #define HTTP_KEEPALIVE_PROBE_S 5L
 #define HTTP_RETRY_LEAST_MS 100 /* for Retry-After: 0 */
-#define HTTP_REPEAT_PAUSE_MS 1000
-#define HTTP_POLL_MS 1000 /* as in curl_easy_perform */
+#define HTTP_POLL_MS 1000       /* as in curl_easy_perform */
 
 struct insic_http {
     CURL *easy;
@@ -222,8 +222,8 @@ static struct curl_slist *http_headers(const struct http_request *request,
     char authorization[TARGET_TOKEN_BYTES + 32];
     struct curl_slist *headers = NULL;
     snprintf(authorization, sizeof(authorization), "Authorization: Bearer %s", request->token);
-    if (request->token[0])
-        headers = http_append(headers, authorization);
+    if (request->token[0]) /* without Prefer, a node of 1.3.0 ignores what it does not know */
+        headers = http_append(http_append(headers, authorization), "Prefer: handling=strict");
     if (request->body)
         headers = http_append(headers, "Content-Type: application/json");
     if (request->upload)
@@ -236,8 +236,6 @@ static struct curl_slist *http_headers(const struct http_request *request,
         headers = http_append_named(headers, "Idempotency-Key", request->key);
     if (request->slot)
         headers = http_append_named(headers, "Idempotency-Slot", request->slot);
-    if (request->is_strict)
-        headers = http_append(headers, "Prefer: handling=strict");
     if (request->header)
         headers = http_append(headers, request->header);
     for (size_t i = 0; i < json_array_size(request->headers); i++)
@@ -289,21 +287,10 @@ static void http_take_headers(struct insic_http *http, struct http_answer *answe
     if ((answer->status == 429 || answer->status == 503) && head->values[HEAD_RETRY][0])
         answer->retry_ms =
             retry_s > 0 ? (uint64_t)MIN(retry_s, INT_MAX / 1000) * 1000 : HTTP_RETRY_LEAST_MS;
-    answer->is_strict = strstr(head->values[HEAD_PREFERENCE], "handling=strict") != NULL;
-    answer->level = strtol(head->values[HEAD_LEVEL], NULL, 10);
     snprintf(answer->node, sizeof(answer->node), "%.*s", (int)sizeof(answer->node) - 1,
              head->values[HEAD_NODE]);
     snprintf(answer->absent, sizeof(answer->absent), "%s", head->values[HEAD_ABSENT]);
     answer->is_learner = head->values[HEAD_LEARNER][0] != '\0';
-}
-
-/* Shortens *wait_ms if the request wants to be asked again sooner. */
-static bool http_must_leave(const struct http_request *request, uint64_t silent_ms, int *wait_ms)
-{
-    int next_ms = INT_MAX;
-    bool must = request->must_leave && request->must_leave(request->arg, silent_ms, &next_ms);
-    *wait_ms = next_ms < *wait_ms ? next_ms : *wait_ms;
-    return must;
 }
 
 /* ---- streams ---- */
@@ -331,15 +318,13 @@ static bool follow_is_stream(struct insic_http *http, const char *wanted)
 static void follow_take(struct follow *follow, struct slice bytes)
 {
     const struct http_stream *stream = follow->stream;
-    bool is_pinged = stream->pinged_silence_ms > 0 && follow->http->head.values[HEAD_PING][0];
     curl_off_t length;
     CHECK(curl_easy_getinfo(follow->http->easy, CURLINFO_CONTENT_LENGTH_DOWNLOAD_T, &length) ==
           CURLE_OK);
     follow->answer->length = length > 0 ? (uint64_t)length : 0;
     if (follow->error == 0)
         follow->error = stream->on_bytes(stream->arg, bytes);
-    follow->deadline_ms =
-        clock_boot_ms() + (is_pinged ? stream->pinged_silence_ms : stream->silence_ms);
+    follow->deadline_ms = clock_boot_ms() + stream->silence_ms;
 }
 
 static bool follow_begins(struct follow *follow)
@@ -417,144 +402,29 @@ static int follow_result(const struct follow *follow, int error)
 
 /* ---- a request that keeps its place in a line ---- */
 
-struct repeat { /* one copy of the request */
-    CURL *easy; /* NULL: none */
-    struct slice rest;
-    struct head head;
-    struct buf body;
-    char error[CURL_ERROR_SIZE];
-    bool is_done;
-    CURLcode code;
-    long status; /* 0 without a response */
-};
-
-struct repeats {
-    CURLM *multi;
-    struct repeat copies[2];
-    struct repeats *next;
-};
-
-static void repeat_start(struct repeat *repeat, CURLM *multi, struct insic_http *http,
-                         const struct buf *body)
-{
-    *repeat = (struct repeat){.easy = curl_easy_duphandle(http->easy), .rest = buf_slice(body)};
-    CHECK(repeat->easy);
-    buf_init(&repeat->body, HTTP_ANSWER_BYTES_MAX);
-    HTTP_SET(repeat, CURLOPT_READDATA, &repeat->rest);
-    HTTP_SET(repeat, CURLOPT_HEADERDATA, &repeat->head);
-    HTTP_SET(repeat, CURLOPT_WRITEDATA, &repeat->body);
-    HTTP_SET(repeat, CURLOPT_ERRORBUFFER, repeat->error);
-    HTTP_SET(repeat, CURLOPT_PRIVATE, repeat);
-    CHECK(curl_multi_add_handle(multi, repeat->easy) == CURLM_OK);
-}
-
-static void repeat_stop(struct repeat *repeat, CURLM *multi)
-{
-    if (!repeat->easy)
-        return;
-    CHECK(curl_multi_remove_handle(multi, repeat->easy) == CURLM_OK);
-    curl_easy_cleanup(repeat->easy);
-    buf_fini(&repeat->body);
-    *repeat = (struct repeat){0};
-}
-
-static void repeats_free(struct repeats *repeats)
-{
-    repeat_stop(&repeats->copies[0], repeats->multi);
-    repeat_stop(&repeats->copies[1], repeats->multi);
-    CHECK(curl_multi_cleanup(repeats->multi) == CURLM_OK);
-    free(repeats);
-}
-
 void http_leave_line(struct insic_http *http)
 {
-    while (http->left) {
-        struct repeats *repeats = http->left;
-        http->left = repeats->next;
-        repeats_free(repeats);
-    }
-}
-
-static void repeat_take_results(CURLM *multi)
-{
-    int running, messages;
-    CHECK(curl_multi_perform(multi, &running) == CURLM_OK);
-    for (const CURLMsg *message; (message = curl_multi_info_read(multi, &messages)) != NULL;) {
-        struct repeat *repeat = NULL;
-        CHECK(curl_easy_getinfo(message->easy_handle, CURLINFO_PRIVATE, &repeat) == CURLE_OK);
-        repeat->is_done = true;
-        repeat->code = message->data.result;
-        if (repeat->code == CURLE_OK)
-            CHECK(curl_easy_getinfo(repeat->easy, CURLINFO_RESPONSE_CODE, &repeat->status) ==
-                  CURLE_OK);
-    }
-}
-
-/* Returns the copy that decides, or NULL if the request must leave. While the next copy is in
- * flight, a 409 to the present one means that it was replaced. A next copy that the server has not
- * handled changes nothing. */
-static struct repeat *repeat_run(struct repeat copies[2], CURLM *multi, struct insic_http *http,
-                                 const struct http_request *request)
-{
-    struct repeat *present = &copies[0], *next = &copies[1];
-    uint64_t due_ms = request->repeat_ms > 0 ? clock_boot_ms() + request->repeat_ms : UINT64_MAX;
-    uint64_t silent_ms = clock_boot_ms();
-    repeat_start(present, multi, http, request->body);
-    for (;;) {
-        repeat_take_results(multi);
-        uint64_t now_ms = clock_boot_ms();
-        if (present->status == 409 && next->easy) {
-            struct repeat *replaced = present;
-            repeat_stop(replaced, multi);
-            present = next;
-            next = replaced;
-        }
-        if (present->is_done || now_ms >= request->end_ms)
-            return present;
-        if (next->is_done && next->status != 0 && next->status != 429 && next->status < 500)
-            return next;
-        if (next->is_done) {
-            repeat_stop(next, multi);
-            due_ms = now_ms + HTTP_REPEAT_PAUSE_MS;
-        } else if (!next->easy && now_ms >= due_ms) {
-            repeat_start(next, multi, http, request->body);
-            due_ms = now_ms + request->repeat_ms;
-        }
-        uint64_t wake_ms = next->easy || due_ms > request->end_ms ? request->end_ms : due_ms;
-        int wait_ms = (int)(wake_ms - now_ms);
-        if (http_must_leave(request, silent_ms, &wait_ms))
-            return NULL;
-        CHECK(curl_multi_poll(multi, NULL, 0, wait_ms, NULL) == CURLM_OK);
-    }
+    repeats_close(&http->left);
 }
 
 /* The copy that decides becomes the handle of http. */
-static CURLcode repeat_perform(struct insic_http *http, const struct http_request *request,
-                               struct http_answer *answer)
+static CURLcode http_perform_in_line(struct insic_http *http, const struct http_request *request,
+                                     struct http_answer *answer)
 {
-    struct repeats *repeats = mem_alloc(sizeof(*repeats));
-    repeats->multi = curl_multi_init();
-    CHECK(repeats->multi);
-    struct repeat *last = repeat_run(repeats->copies, repeats->multi, http, request);
-    if (!last) { /* libcurl never runs them again, so their headers may be freed */
-        repeats->next = http->left;
-        http->left = repeats;
+    struct repeat last;
+    if (!repeat_perform(http->easy, request, answer->body.max, &http->left, &last)) {
         answer->sent = true;
         return CURLE_OPERATION_TIMEDOUT;
     }
-    CURLcode code = last->is_done ? last->code : CURLE_OPERATION_TIMEDOUT;
-    CHECK(curl_multi_remove_handle(repeats->multi, last->easy) == CURLM_OK);
     curl_easy_cleanup(http->easy);
-    http->easy = last->easy;
-    last->easy = NULL;
+    http->easy = last.easy;
     HTTP_SET(http, CURLOPT_ERRORBUFFER, http->error);
-    memcpy(http->error, last->error, sizeof(http->error));
+    memcpy(http->error, last.error, sizeof(http->error));
     HTTP_SET(http, CURLOPT_HEADERDATA, &http->head);
-    http->head = last->head;
+    http->head = last.head;
     buf_fini(&answer->body);
-    answer->body = last->body;
-    repeats_free(repeats);
-    return code;
+    answer->body = last.body;
+    return last.is_done ? last.code : CURLE_OPERATION_TIMEDOUT;
 }
 
 /* ---- one request ---- */
@@ -811,7 +681,7 @@ static int http_exchange(struct insic_http *http, const struct http_request *req
     http_begin(http, request, follow, answer);
     do {
         if (request->end_ms > 0)
-            code = repeat_perform(http, request, answer);
+            code = http_perform_in_line(http, request, answer);
         else
             code = follow ? follow_perform(follow) : http_perform(http, request);
     } while (http_falls_back(http, code));

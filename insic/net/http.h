@@ -8,6 +8,7 @@
 #define INSI_INSIC_NET_HTTP_H
 
 #include <jansson.h>
+#include <limits.h>
 #include <stdint.h>
 #include <sys/types.h>
 
@@ -56,7 +57,7 @@ struct http_request {
     const struct target *target;
     const char *path;           /* after the URL of the target: "/db/api/v1/get" */
     const char *query;          /* "?key=a", or "" */
-    const char *token;          /* "": none */
+    const char *token;          /* of the cluster, which makes the request strict; "": none */
     const struct buf *body;     /* POST body; NULL: a GET */
     struct http_upload *upload; /* in place of body; NULL: none */
     const char *key;            /* Idempotency-Key of a POST; NULL: none */
@@ -64,7 +65,6 @@ struct http_request {
     const char *method;         /* instead of POST; NULL: none */
     const char *header;         /* one more; NULL: none */
     const json_t *headers;      /* an array of more; NULL: none */
-    bool is_strict;             /* the server is to refuse fields that it would ignore */
     const char *last_event_id;  /* the last event of a stream that arrived; NULL: none */
     uint64_t timeout_ms;        /* the limit for the whole request; for a stream, until it begins */
     uint64_t connect_ms;        /* timeout for the connection alone */
@@ -80,6 +80,16 @@ struct http_request {
     void *arg;
 };
 
+/* Asks must_leave. Shortens *wait_ms if the request wants to be asked again sooner. */
+static inline bool http_must_leave(const struct http_request *request, uint64_t silent_ms,
+                                   int *wait_ms)
+{
+    int next_ms = INT_MAX;
+    bool must = request->must_leave && request->must_leave(request->arg, silent_ms, &next_ms);
+    *wait_ms = next_ms < *wait_ms ? next_ms : *wait_ms;
+    return must;
+}
+
 struct http_answer {
     long status;     /* 0 unless the response is complete */
     uint64_t length; /* announced length of a stream; 0: none */
@@ -89,13 +99,11 @@ struct http_answer {
     bool is_untrusted; /* without a response: the server's certificate was refused */
     bool is_malformed; /* without a response: the server has sent something that is not HTTP */
     char problem[512]; /* without a response: the reason */
-    bool is_strict;    /* the server confirms that it has ignored no field or parameter */
-    long level;        /* cluster level, from Insi-Level; 0: the response has none */
     uint64_t retry_ms; /* Retry-After of a 429 or 503; otherwise 0 */
-    /* From /healthz and /readyz since 0.4.0, otherwise "": the node that responds, and the voters
+    /* From /healthz and /readyz, otherwise "": the node that responds, and the voters
      * that it cannot reach, with ", " between them. */
     char node[LIMIT_NODE_ID_BYTES], absent[MISSING_LIST_BYTES];
-    bool is_learner; /* from /healthz and /readyz since 0.10.0 */
+    bool is_learner; /* from /healthz and /readyz */
 };
 
 /* Returns 0 with a response of any status. Otherwise returns E_TIMEOUT, E_PEER_DOWN or E_TOO_LARGE,
@@ -141,8 +149,7 @@ struct http_stream {
      * ends the stream. */
     int (*on_bytes)(void *arg, struct slice bytes);
     void *arg;
-    uint64_t silence_ms;        /* give up if nothing arrives for this long */
-    uint64_t pinged_silence_ms; /* applies instead if the response has the header Ping-Interval */
+    uint64_t silence_ms; /* give up if nothing arrives for this long */
 };
 
 /* Like http_send, for a stream: status 200 and its type. Any other response returns 0, as from

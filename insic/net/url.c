@@ -1,26 +1,15 @@
 /* url.c - query strings of requests. */
 #include "insic/net/url.h"
 
-#include <string.h>
+#include <curl/curl.h>
 
 #include "base/check.h"
 
-static bool url_is_unreserved(unsigned char byte)
-{
-    static const char plain[] =
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~";
-    return byte != '\0' && strchr(plain, byte) != NULL;
-}
-
 void url_encode(struct buf *out, const char *text)
 {
-    for (; *text; text++) {
-        unsigned char byte = (unsigned char)*text;
-        if (url_is_unreserved(byte))
-            CHECK(buf_append_byte(out, byte) == 0);
-        else
-            CHECK(buf_printf(out, "%%%02X", byte) == 0);
-    }
+    char *encoded = curl_easy_escape(nullptr, text, 0);
+    CHECK(encoded && buf_append_text(out, encoded) == 0);
+    curl_free(encoded);
 }
 
 void url_add_text(struct buf *query, const char *name, const char *value)

@@ -259,6 +259,16 @@ int arguments_flag_number(const struct arguments *arguments, const char *name, j
     return 0;
 }
 
+int arguments_add_number(const struct arguments *arguments, const char *flag, json_t *body,
+                         const char *name)
+{
+    json_t *number;
+    int error = arguments_flag_number(arguments, flag, &number);
+    if (number)
+        json_object_set_new(body, name, number);
+    return error;
+}
+
 int arguments_flag_value(struct arguments *arguments, const char *name, json_t **out)
 {
     const struct arguments_flag *flag = arguments_given(arguments, slice_text(name));

@@ -75,6 +75,10 @@ bool arguments_may_mean_months(const char *duration, unsigned long *out_count);
 int arguments_flag_number(const struct arguments *arguments, const char *name, json_t **out);
 int arguments_flag_value(struct arguments *arguments, const char *name, json_t **out);
 
+/* Adds the number of a flag to a body, if it is given. Returns an error like the above. */
+int arguments_add_number(const struct arguments *arguments, const char *flag, json_t *body,
+                         const char *name);
+
 /* The n-th argument as a JSON string. '-' stands for the bytes of stdin, unless it came after "--".
  * They may be binary (value.h). Returns E_USAGE, E_IO or E_TOO_LARGE after reporting the error. */
 int arguments_value(struct arguments *arguments, unsigned n, json_t **out);

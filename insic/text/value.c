@@ -90,9 +90,3 @@ bool value_decode(json_t *object)
     }
     return true;
 }
-
-/* No JSON string can contain this text, because its quotes would be escaped. */
-bool value_is_encoded_in(struct slice json)
-{
-    return memmem(json.data, json.len, value_encoding, sizeof(value_encoding) - 1) != NULL;
-}

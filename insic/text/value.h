@@ -25,7 +25,4 @@ void value_append_json(struct buf *out, json_t *object);
  * not base64. */
 bool value_decode(json_t *object);
 
-/* Whether compact JSON has an object that value_encode has changed. */
-bool value_is_encoded_in(struct slice json);
-
 #endif

@@ -182,12 +182,15 @@ static void route_send(struct work_route *route, const char *secret, const json_
     char *text = job ? json_dumps(job, JSON_COMPACT) : mem_copy_string("{\"probe\":true}");
     CHECK(text);
     const struct buf body = {.data = (uint8_t *)text, .len = strlen(text)};
+    char *authorization;
+    CHECK(asprintf(&authorization, "Authorization: Bearer %s", secret) > 0);
     struct route_wait wait = {
         .work = route->work, .is_probe = !job, .reply = out, .sent_ms = clock_boot_ms()};
     const struct http_request request = {.target = &route->target,
                                          .path = "",
                                          .query = "",
-                                         .token = secret,
+                                         .token = "",
+                                         .header = secret[0] ? authorization : nullptr,
                                          .body = &body,
                                          .headers = route->headers,
                                          .connect_ms = route->work->client->options->timeout_ms,
@@ -195,6 +198,7 @@ static void route_send(struct work_route *route, const char *secret, const json_
                                          .arg = &wait};
     *out = (struct route_reply){0};
     out->error = http_send(route->http, &request, &out->answer);
+    free(authorization);
     free(text);
     if (wait.problem[0])
         snprintf(out->answer.problem, sizeof(out->answer.problem), "%s", wait.problem);

@@ -12,7 +12,6 @@
 #include "base/hash.h"
 #include "base/model/token.h"
 #include "insic/command.h"
-#include "insic/net/job_headers.h"
 #include "insic/text/print.h"
 #include "insic/text/value.h"
 
@@ -102,10 +101,9 @@ const char *work_text(const struct work *work, const char *member)
     return json_string_value(json_object_get(work->job, member));
 }
 
-/* Below level 3 a job has no name, except that of its attempt. */
 void work_name_subject(const struct work *work)
 {
-    const char *job = work_text(work, "job") ? work_text(work, "job") : work_text(work, "id");
+    const char *job = work_text(work, "job");
     print_set_subject("queue '%s'%s%s: ", work->queue, job ? ", job " : "", job ? job : "");
 }
 
@@ -137,7 +135,6 @@ static int work_pop(struct work *work, json_t **refusal)
                           "lease", command_seconds(ttl_ms), "wait", command_seconds(wait_ms)),
         .hold_ms = wait_ms,
         .is_leased = true,
-        .is_lenient = true, /* a node before 0.8.0 must ignore the consumer */
         .refusal = refusal};
     error = client_call(work->client, &call, &work->job);
     if (client_refusal_is(*refusal, "QUEUE_NOT_FOUND"))
@@ -329,19 +326,17 @@ static bool work_is_aborted(const struct work *work, struct work_settlement *set
 static int work_try_settling(struct work *work, struct work_settlement *settlement,
                              bool *out_continues)
 {
-    json_t *answer = NULL, *refusal = NULL, *body = json_incref(settlement->call.body);
+    json_t *answer = NULL, *refusal = NULL;
     struct call call = settlement->call;
     call.refusal = &refusal;
+    json_incref(call.body);
     int error = client_call(work->client, &call, &answer);
     if (work_is_aborted(work, settlement, refusal))
         error = E_ABORTED;
     else if (client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
         error = E_CONFLICT;
-    /* Below level 3 every attempt counts. */
-    bool counts_now =
-        client_refusal_is(refusal, "UPGRADE_PENDING") && json_object_del(body, "counts") == 0;
     bool is_decided = error == 0 || error == E_CONFLICT || error == E_ABORTED;
-    *out_continues = counts_now || (!is_decided && work_report(work, error, refusal));
+    *out_continues = !is_decided && work_report(work, error, refusal);
     json_decref(answer);
     json_decref(refusal);
     return error;
@@ -382,36 +377,25 @@ static json_t *work_name_lease(const struct work *work, json_t *fields)
     return fields;
 }
 
-/* Takes the call. */
-static void work_append_call(struct buf *body, const char *before, json_t *call)
-{
-    CHECK(buf_append_text(body, before) == 0);
-    value_append_json(body, call);
-    json_decref(call);
-}
-
 /* The ack comes first, so that a lost lease is never blamed on a call. */
-static void work_encode_commit(const struct work *work, struct slice calls, const char *marker,
-                               struct buf *body)
+static void work_encode_commit(const struct work *work, struct slice calls, struct buf *body)
 {
-    work_append_call(body, "{\"do\":[",
-                     work_name_lease(work, json_pack("{s:s}", "call", "/queue/ack")));
-    if (calls.len > 0)
-        CHECK(buf_append_byte(body, ',') == 0 && buf_append(body, calls.data, calls.len) == 0);
-    if (marker)
-        work_append_call(body, ",", json_pack("{s:s, s:s}", "call", "/delete", "key", marker));
+    json_t *ack = work_name_lease(work, json_pack("{s:s}", "call", "/queue/ack"));
+    CHECK(buf_append_text(body, "{\"do\":[") == 0);
+    value_append_json(body, ack);
+    CHECK(buf_append_byte(body, ',') == 0 && buf_append(body, calls.data, calls.len) == 0);
     CHECK(buf_append_text(body, "]}") == 0);
+    json_decref(ack);
 }
 
 int work_commit(struct work *work, struct slice calls, char *problem, size_t problem_bytes)
 {
-    const char *marker = job_headers_marker(work->job, work->queue);
     struct work_settlement settlement = {.is_ack = true, .has_calls = calls.len > 0};
     struct buf text;
     buf_init(&text, CLIENT_BODY_BYTES_MAX);
-    if (marker || calls.len > 0) {
-        work_encode_commit(work, calls, marker, &text);
-        settlement.call = (struct call){.path = "/transaction", .text = &text, .is_strict = true};
+    if (calls.len > 0) {
+        work_encode_commit(work, calls, &text);
+        settlement.call = (struct call){.path = "/transaction", .text = &text};
     } else {
         settlement.call =
             (struct call){.path = "/queue/ack", .body = work_name_lease(work, json_object())};
@@ -511,12 +495,26 @@ static int work_take(struct work *work)
     return work->error;
 }
 
+/* An ack would leave the part's marker, and the final job would then count the part as failed. */
+static int work_refuse_part(struct work *work)
+{
+    json_t *error = json_string("the job is a part of a fan_out, which 2.0.0 does not run; let all "
+                                "fan-outs end with workers of 1.3.0, and replace them by batches");
+    work_report_failure(work, json_string_value(error));
+    const int result = work_nack_dead(work, error);
+    json_decref(error);
+    return result;
+}
+
 static int work_deliver(struct work *work, const struct work_delivery *delivery)
 {
     if (atomic_load(&work->lease.is_lost))
         return 0;
     atomic_fetch_add(&work->pool->running, 1);
-    int error = child_is_stopping() ? work_give_back(work, 0) : delivery->deliver(delivery->arg);
+    const bool is_part = json_object_get(json_object_get(work->job, "headers"), "insi-part");
+    int error = child_is_stopping() ? work_give_back(work, 0)
+                : is_part           ? work_refuse_part(work)
+                                    : delivery->deliver(delivery->arg);
     atomic_fetch_sub(&work->pool->running, 1);
     return error == E_CONFLICT ? 0 : error;
 }

@@ -1,21 +1,18 @@
 """The final job of a fan-out proceeds once no part is left, and learns which parts have failed."""
 
 import contextlib
-import os
 import re
 import subprocess
 import threading
-
-import pytest
 
 from harness.client import expect
 from harness.wait import until
 from insic_tool import INSIC
 
 from . import reading
-from .driver import NAMES, PATIENCE, environment
+from .driver import PATIENCE, environment
 from .proxy import has, hold
-from .test_jobs import EFFECT, LEASE, wait_empty
+from .test_jobs import EFFECT, wait_empty
 
 NAME = "0123456789abcdef" * 2
 NO_MARKERS = [
@@ -187,13 +184,6 @@ def test_a_worker_deletes_no_other_key(db, api):
     assert reading.values(api) == kept
 
 
-def test_insic_deletes_no_other_key(api, proxy, token):
-    kept = push_false_parts(api)
-    with insic_work(proxy, token, "true", "--burst") as process:
-        assert process.wait(PATIENCE) == 0
-    assert reading.items(api, "jobs") == (0, 0, 0) and reading.values(api) == kept
-
-
 def test_a_final_job_reads_no_other_keys(db, proxy):
     final = db.open("queue", name="final")
     prefixes = ["", "jobs/parts/", f"jobz/parts/{NAME}/", f"jobs/parts/{NAME}"]
@@ -206,60 +196,3 @@ def test_a_final_job_reads_no_other_keys(db, proxy):
 # While the file "hold" exists, a command reports that it has a part, and keeps it.
 PART = """v=$(cat); while [ -e hold ]; do touch held; sleep 0.05; done
 echo $v >>ran; [ "${v#bad}" = $v ]"""
-
-
-@pytest.mark.extra
-@pytest.mark.slow
-@pytest.mark.timeout(300)
-@pytest.mark.skipif(not {"python", "js", "go"} <= set(NAMES), reason="needs all three languages")
-def test_all_take_part_while_workers_and_the_leader_are_killed(
-    make_cluster, make_proxy, get_driver, tmp_path
-):
-    cluster = make_cluster(3).start()
-    token, proxy, leader = cluster.create_key("parts"), make_proxy(cluster), cluster.wait_leader()
-
-    def connect(name):
-        return get_driver(name, is_own=True).connect(endpoints=proxy.urls, token=token)
-
-    def work(name, queue, handler=None):
-        opened = connect(name).open("queue", name=queue, lease=LEASE)
-        return opened.start("queue.work", handler, concurrency=2, retry_delay=0)
-
-    def run_part(ask):
-        if ask.value.startswith("bad"):
-            ask.answer(fail="no")
-        else:
-            ask.answer(calls=[{"op": "append", "key": "ran", "value": f"{ask.value} "}])
-
-    parts = [f"bad{number}" if number % 20 == 10 else f"good{number}" for number in range(60)]
-    fan_out(connect("python"), parts, lease=LEASE, max_attempts=3)
-    (tmp_path / "hold").touch()
-    with insic_work(proxy, token, PART, cwd=tmp_path):
-        until((tmp_path / "held").exists, "insic has a part", PATIENCE)
-        for victim in work("go", "jobs"), work("js", "final"):
-            victim.next()
-            victim.driver.kill()
-    os.remove(tmp_path / "hold")
-
-    survivor = next(node for node in cluster.nodes if node is not leader)
-    work("js", "final", lambda ask: ask.answer(fan_in="report"))
-    go = work("go", "jobs")
-    running = go.take(2)
-    with (
-        insic_work(proxy, token, PART, cwd=tmp_path),
-        contextlib.closing(survivor.client(token)) as api,
-    ):
-        go.handler = run_part
-        until((tmp_path / "ran").exists, "insic has run a part", PATIENCE, 0.01)
-        run_part(running[0])
-        until(lambda: api.get("ran").status == 200, "Go has run a part", PATIENCE, 0.01)
-        expect(api.get("report"), 404)
-        leader.kill()
-        run_part(running[1])
-        until(lambda: api.get("report").status == 200, "the final step has run", 120, 0.1)
-        assert reading.items(api, "jobs") == reading.items(api, "final") == (0, 0, 0)
-        stored = reading.values(api)
-    by_go, by_insic = stored.pop("ran").split(), (tmp_path / "ran").read_text().split()
-    assert stored == {"report": "bad10,bad30,bad50;"}
-    assert len(by_go) == len(set(by_go))
-    assert {*by_go, *by_insic} >= {part for part in parts if part.startswith("good")}

@@ -140,7 +140,6 @@ def test_so_has_one_whose_success_a_proxy_has_replaced(db, api, proxy):
     assert reading.counter(api, "n") == 3
 
 
-@pytest.mark.also_insic
 def test_a_retry_across_the_raise_of_the_level_keeps_to_its_key(db, api, proxy):
     is_raised = threading.Event()
 

@@ -68,16 +68,17 @@ def test_a_write_is_posted_and_prints_ok(insic, arguments, path, body):
 
 
 @pytest.mark.parametrize(
-    "arguments, message",
+    "arguments, reason, message",
     [
-        (("setnx", "k 1", "v"), "key 'k 1' already exists"),
-        (("cas", "k 1", "o", "n"), "key 'k 1' does not exist or has another value"),
-        (("set", "k", "v"), "the server's words"),
-        (("delete", "k"), "the server's words"),
+        (("setnx", "k 1", "v"), "exists", "key 'k 1' already exists"),
+        (("cas", "k 1", "o", "n"), "differs", "key 'k 1' has another value"),
+        (("atomic", "new", "hits"), "exists", "counter 'hits' already exists"),
+        (("delete", "k"), "another", "the server's words"),
     ],
 )
-def test_a_conflict(insic, arguments, message):
-    with FakeServer(refusal(409, "CONFLICT", "the server's words")) as server:
+def test_a_conflict(insic, arguments, reason, message):
+    refused = answer(409, error_type="CONFLICT", reason=reason, message="the server's words")
+    with FakeServer(refused) as server:
         run = insic.at(server, *arguments)
     assert (run.status, run.out, run.error) == (1, b"", f"Conflict: {message}\n")
 
@@ -339,10 +340,10 @@ ROOT = "OTg0Y2E1MTYyMjAwNzM0YzU5MjE0OGYxODIwYjcxMDU3ZjA5ODU3M2QxMzg2NjZiNDg2NjNl
 
 
 def test_api_add(insic):
-    with FakeServer(answer(key_name="my shop", key=KEY)) as server:
+    with FakeServer(answer(key_name="my shop", key=KEY, id="key_1")) as server:
         run = root(insic, server, "api", "add", "my shop")
     assert run.status == 0 and run.err == b""
-    assert run.text == f"API Key Name: my shop\nAPI Key:      {KEY}\nOK\n"
+    assert run.text == f"API Key Name: my shop\nAPI Key:      {KEY}\nID:           key_1\nOK\n"
     assert server.last.path == "/db/api/v1/admin/api/create"
     assert server.last.json == {"key_name": "my shop"} and server.last.token == ROOT
 
@@ -484,7 +485,7 @@ def test_json_prints_the_servers_refusal_too(insic, arguments):
         (403, "FORBIDDEN"),
         (429, "RATE_LIMITED"),
         (503, "NO_LEADER"),
-        (503, "OUTCOME_UNKNOWN"),
+        (503, "UPGRADE_PENDING"),
         (507, "STORAGE_FULL"),
     ],
 )

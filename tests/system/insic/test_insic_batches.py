@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from fake_server import FakeServer, answer
+from fake_server import FakeServer
 from harness import batches, binaries
 from harness.client import expect
 
@@ -117,13 +117,6 @@ def test_a_cancel_after_the_end_gets_a_note(insic, queue, api):
         assert (run.status, run.text) == (0, "OK\n") and "it was not cancelled" in run.error
 
 
-def test_a_cluster_of_1_0_cancels_without_a_note_and_lists_no_parts(insic):
-    with FakeServer(answer(index=7), level=10) as server:
-        assert "UPGRADE_PENDING" in insic.at(server, "queue", "batch", "parts", "b").error
-        run = insic.at(server, "queue", "batch", "cancel", "b")
-    assert (run.status, run.text, run.error) == (0, "OK\n", "")
-
-
 def test_a_transaction_fills_a_batch_and_refuses_a_malformed_field(insic, queue, api):
     push = {"call": "/queue/push", "key": "q", "value": "v"}
     calls = [batches.step("new", "b", then="r"), push | {"batch": "b"}, batches.step("seal", "b")]
@@ -144,7 +137,6 @@ def test_a_transaction_fills_a_batch_and_refuses_a_malformed_field(insic, queue,
         ("new q --rate-per 1s", "needs --rate-limit"),
         ("new q --rate-limit 5 --rate-per 60", "--rate-per must be a duration"),
         ("pause q --for 0s", "--for must be a duration"),
-        ("push q v --batch=", "--batch must not be empty"),
         ("push q v --batch b --unique u", "exclude each other"),
         ("batch new b --then=reports", "--then"),
         ("batch failures b --limit 0", "--limit must be at least 1"),
@@ -156,23 +148,7 @@ def test_a_mistake_sends_nothing(insic, words, cause):
     assert run.status == 2 and cause in run.error and not server.asked
 
 
-@pytest.mark.parametrize(
-    "words",
-    [
-        "queue new q --rate-limit 5 --rate-per 1s --max-leased 1",
-        "queue pause q --for 1s",
-        "queue push q v --batch b --header a=b --follow-up",
-        "queue batch new b reports",
-        *(
-            f"queue batch {verb} b"
-            for verb in ["seal", "cancel", "delete", "get", "list", "failures"]
-        ),
-        'transaction [{"call":"/queue/push","key":"q","batch":"b"}]',
-        'transaction [{"call":"/queue/new","key":"q","pause_for":1}]',
-        'transaction [{"call":"/queue/batch/seal","key":"b"}]',
-    ],
-)
-def test_a_cluster_of_0_10_is_not_asked(insic, words):
-    with FakeServer(answer(index=7), level=9) as server:
-        run = insic.at(server, *words.split())
-    assert run.status == 1 and "UPGRADE_PENDING" in run.error and not server.asked
+@pytest.mark.parametrize("flag", ["--batch", "--unique", "--order-key"])
+def test_an_unset_variable_never_adds_a_plain_job(queue, api, flag):
+    run = queue("push", "q", "v", flag, "")
+    assert run.status == 1 and "BAD_REQUEST" in run.error and not api.all_items("q")

@@ -70,23 +70,14 @@ def test_cluster_prints_a_table_of_the_members(insic):
 
 
 def test_cluster_shows_which_node_is_to_be_upgraded(insic):
-    """The second runs the first release; the third has not been met."""
-    members = [member(0), member(1, level=0, version=None), member(2, level=None, version=None)]
-    mixed = answer(leader="node0", level=0, members=members, node={"id": "node0"})
+    """The third has not been met."""
+    members = [member(0, level=13), member(1, level=12), member(2, level=None, version=None)]
+    mixed = answer(leader="node0", level=12, members=members, node={"id": "node0"})
     with three(insic, [mixed], [DONE], [DONE]):
         run = insic("--root", "cluster")
     ends = [line.split()[7:9] for line in run.text.splitlines()]
-    assert ends == [["LEVEL", "VERSION"], ["1", "1.2.3"], ["0", "unknown"], ["unknown", "unknown"]]
-    assert run.error.startswith("The cluster is at level 0")
-
-
-def test_cluster_asked_at_a_node_of_the_first_release(insic):
-    """It says nothing of levels, versions, data and snapshots."""
-    one = {name: value for name, value in member(0).items() if name not in ("level", "version")}
-    with three(insic, [answer(leader="node0", members=[one], node={"id": "node0"})], [DONE], [DONE]):
-        run = insic("--root", "cluster")
-    assert (run.status, run.err) == (0, b"")
-    assert run.text.splitlines()[1].split()[-4:] == ["unknown", "unknown", "-", "-"]
+    assert ends == [["LEVEL", "VERSION"], ["13", "1.2.3"], ["12", "1.2.3"], ["unknown", "unknown"]]
+    assert run.error.startswith("The cluster is at level 12")
 
 
 def test_cluster_without_a_leader_says_whose_view_it_is(insic):

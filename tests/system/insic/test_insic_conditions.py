@@ -1,38 +1,20 @@
-"""insic never drops the condition of a write, whatever the level of the node that gets it."""
+"""insic never drops the condition of a write."""
 
-import http.client
 import json
 
 import pytest
 
-from fake_server import DROP, NO_LEADER, Answer, FakeServer, answer
+from fake_server import FakeServer, answer
 from harness.client import expect
 
 DONE = answer(index=9, results=[{}, {}])
 
 
-@pytest.fixture(params=["level 3", "level 2"])
-def run(request, insic, shared, token):
-    """insic at a real node. For level 2, a proxy reports that level."""
-
-    def forward(asked):
-        assert asked.path.endswith("/transaction") or not {"exists", "lock"} & set(body_of(asked))
-        node = http.client.HTTPConnection("127.0.0.1", shared.http_port)
-        node.request(asked.method, asked.target, asked.body or None, asked.headers)
-        response = node.getresponse()
-        reply = Answer(response.status, response.read())
-        node.close()
-        return reply
-
-    with FakeServer(respond=forward, level=2) as proxy:
-        direct = f"http://127.0.0.1:{shared.http_port}"
-        url = direct if request.param == "level 3" else proxy.url
-        insic.environment.update(INSI_ENDPOINT=url, INSI_API_KEY=token)
-        yield lambda line, **how: insic("--exit-codes", *line.split(), **how)
-
-
-def body_of(asked):
-    return asked.json if asked.body else {}
+@pytest.fixture
+def run(insic, shared, token):
+    url = f"http://127.0.0.1:{shared.http_port}"
+    insic.environment.update(INSI_ENDPOINT=url, INSI_API_KEY=token)
+    return lambda line, **how: insic("--exit-codes", *line.split(), **how)
 
 
 def check_conflict(run, message):
@@ -95,7 +77,6 @@ def test_a_fence(run, api):
     assert run("queue length q").text == "1\n"
 
 
-@pytest.mark.parametrize("run", ["level 3"], indirect=True)
 def test_exact_bumps_reasons_and_blobs(run):
     for bump in "bump", "cache bump":
         assert run(f"{bump} n 1 --exact").text == "1\n"
@@ -115,52 +96,6 @@ def test_exact_bumps_reasons_and_blobs(run):
     assert run("blob get b").status == 3
 
 
-def paths(server):
-    return [asked.path.removeprefix("/db/api/v1") for asked in server.asked]
-
-
-def test_each_node_gets_the_form_that_it_obeys(insic):
-    with FakeServer(NO_LEADER, level=3) as new, FakeServer(DONE, level=2) as old:
-        insic.configure(new.binding, old.binding)
-        assert insic("--root", "set", "k", "v", "--if-absent").text == "OK\n"
-    assert (paths(new), new.last.json) == (["/set"], {"key": "k", "value": "v", "exists": False})
-    assert paths(old) == ["/transaction"] and old.last.json["do"] == [
-        {"call": "/check", "key": "k", "of": "values", "exists": False},
-        {"call": "/set", "key": "k", "value": "v"},
-    ]
-
-
-def test_a_write_of_unknown_outcome_keeps_its_form(insic):
-    """Its idempotency key counts for one path and one body."""
-    with FakeServer(DROP, DONE, level=3) as new, FakeServer(DONE, level=2) as old:
-        insic.configure(new.binding, old.binding)
-        assert insic("--root", "set", "k", "v", "--if-absent").status == 0
-    assert (paths(new), paths(old)) == (["/set", "/set"], [])
-    with FakeServer(DROP, level=2) as old, FakeServer(DONE, level=3) as new:
-        insic.configure(old.binding, new.binding)
-        assert insic("--root", "set", "k", "v", "--if-absent").status == 0
-    assert new.last.body == old.last.body and paths(new) == ["/transaction"]
-
-
-def test_a_node_that_does_not_know_the_level_is_the_last_choice(insic):
-    with FakeServer(DONE) as first, FakeServer(DONE) as second:
-        for server in first, second:
-            server.health = answer(status="ok", level_known=False)
-        insic.configure(first.binding, second.binding)
-        assert insic("--root", "set", "k", "v", "--if-absent").status == 0
-    assert (paths(first), paths(second)) == ([], ["/transaction"])
-
-
-@pytest.mark.parametrize(
-    "level, line",
-    [(2, "bump k -1 --exact"), (1, "set k v --if-absent"), (0, "delete k --if-index 4")],
-)
-def test_what_a_cluster_cannot_obey_is_not_sent(insic, level, line):
-    with FakeServer(DONE, level=level) as server:
-        run = insic.at(server, *line.split())
-    assert run.status == 1 and run.error.endswith("(UPGRADE_PENDING)\n") and not server.asked
-
-
 @pytest.mark.parametrize(
     "line, message",
     [
@@ -175,20 +110,31 @@ def test_what_a_cluster_cannot_obey_is_not_sent(insic, level, line):
     ],
 )
 def test_wrong_usage(insic, line, message):
-    with FakeServer(DONE, level=3) as server:
+    with FakeServer(DONE) as server:
         run = insic.at(server, *line.split())
     assert run.status == 2 and message in run.error and not server.asked
 
 
-def test_bodies_with_fields_that_the_user_chose_are_strict(insic):
-    with FakeServer(DONE, level=3) as server:
-        for line in "set k v", "transaction []", "publish t {} --json":
-            assert insic.at(server, *line.split()).status == 0
-    assert [asked.headers.get("prefer") for asked in server.asked] == [
-        "handling=strict",
-        "handling=strict",
-        None,
-    ]
+@pytest.mark.parametrize(
+    "line",
+    [
+        "set k v --if-absent",
+        "cache set k v --evict",
+        "queue push q v --header a=b --follow-up",
+        "publish t {} --json",
+        "transaction []",
+        "get k",
+        "subscribe a b",
+        "blob get k",
+        "blob delete k",
+    ],
+)
+def test_a_command_is_one_strict_request(insic, line):
+    with FakeServer(answer(400, error_type="BAD_REQUEST", message="unknown field 'x'")) as server:
+        server.health = None  # a probe would get no response
+        run = insic.at(server, *line.split())
+    assert (run.status, run.error) == (1, "Error: unknown field 'x' (BAD_REQUEST)\n")
+    assert [asked.headers["prefer"] for asked in server.asked] == ["handling=strict"]
 
 
 def test_a_missing_path_is_not_a_missing_key(insic):

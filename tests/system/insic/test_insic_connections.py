@@ -12,7 +12,7 @@ class Balancer(FakeServer):
     """Answers one request on each connection. Then the node behind that connection is dead."""
 
     def __init__(self, respond):
-        super().__init__(respond=respond, level=3)
+        super().__init__(respond=respond)
         self.connection = threading.local()  # each has a thread
         self.unanswered = []
 
@@ -59,6 +59,6 @@ def test_renewals_never_wait_for_an_old_connection(insic):
 
 @pytest.mark.parametrize("line", ["delete k --if-index 7", "put k /dev/null --cache-control x"])
 def test_a_write_without_a_body_is_not_sent_again_unseen(insic, line):
-    with FakeServer(DROP, Answer(), level=3) as server, ClosedPort() as closed:
+    with FakeServer(DROP, Answer()) as server, ClosedPort() as closed:
         run = insic("--endpoint", f"{server.url},{closed.url}", "--key", KEY, "blob", *line.split())
     assert len(server.asked) == 1 and "OUTCOME_UNKNOWN" in run.error

@@ -331,23 +331,6 @@ def test_jobs_return_in_their_order_with_their_options(pair):
     assert pair.copy("queue", "q")["jobs"] == (8, 0, 0)
 
 
-def test_parts_return_with_their_markers_and_a_final_job_with_a_warning(pair):
-    """Without its marker, a part would count as a success before it has run."""
-    prefix, part = f"q/parts/{'a' * 32}/", {"headers": {"insi-part": "1"}}
-    markers = {f"{prefix}{number:03}": encoded(b"\xff%d" % number) for number in range(990)}
-    parts = [{"order_key": key} | value | part for key, value in markers.items()]
-    final = {"value": "", "headers": {"insi-parts": prefix, "insi-parts-queue": "q"}}
-    other = {"value": "", "order_key": "secret"} | part
-    for queue, jobs in ("q", [*parts, other]), ("final", [final, final]):
-        ok(pair.past.queue_new(queue))
-        push_all(pair.past, queue, jobs)
-    assert pair.copy("queue", "q")["jobs"] == (991, 0, 0)
-    found = {row["key"]: row for row in pair.now.iterate_all(values="true")}
-    assert found.keys() == {*markers, "q/copied"}
-    assert all(value.items() <= found[key].items() for key, value in markers.items())
-    assert pair.run("queue", "final", "--dry-run").error.count("final jobs of fan-outs") == 1
-
-
 def journals_of(client, queue, state="ready"):
     found = client.all_items(queue, state=state, journal="true", max_bytes=100)
     return {job.get("value"): job.get("journal") for job in found}

@@ -20,7 +20,7 @@ def test_a_flag_that_would_have_no_effect_is_refused(insic, line):
 
 
 def test_a_later_flag_overrides_an_earlier_one_with_a_warning(insic):
-    with FakeServer(answer(index=1), level=3) as server:
+    with FakeServer(answer(index=1)) as server:
         run = insic.at(server, "queue", "new", "q", "--lease", "5s", "--lease=9s")
     assert run.status == 0 and "--lease is given twice" in run.error
     assert server.asked[-1].json["lease"] == 9
@@ -34,29 +34,11 @@ def test_an_unknown_flag_that_becomes_an_argument_is_reported(insic):
         assert insic.at(server, "set", "k", "-----BEGIN").error == ""
 
 
-@pytest.mark.parametrize(
-    "members, is_ignored",
-    [
-        ({"message": "reworded", "unknown_field": "note"}, True),
-        ({"message": "reworded", "unknown_field": "lok", "suggestion": "lock"}, False),
-        ({"message": "unknown field 'note'"}, True),  # as before 0.8.0
-        ({"message": "unknown field 'lok'; did you mean 'lock'?"}, False),
-    ],
-)
-def test_only_old_nodes_name_an_unknown_field_in_the_message(insic, members, is_ignored):
-    refused = answer(400, error_type="BAD_REQUEST", **members)
-    with FakeServer(refused, answer(index=1, results=[{}]), level=3) as server:
-        run = insic.at(server, "transaction", '[{"call":"/delete","key":"k","lok":"l","note":1}]')
-    assert (run.status, len(server.asked)) == ((0, 2) if is_ignored else (1, 1))
-
-
-def test_an_unknown_field_in_a_transaction_is_reported(insic, shared, token):
+@pytest.mark.parametrize("field", ["nx", "comment", "if_absent", "exist"])
+def test_a_transaction_with_an_unknown_field_writes_nothing(insic, shared, token, field):
     insic.environment.update(
         INSI_ENDPOINT=f"http://127.0.0.1:{shared.http_port}", INSI_API_KEY=token
     )
-    run = insic("transaction", '[{"call":"/set","key":"k","value":"old","comment":"why"}]')
-    assert (run.status, run.text) == (0, "OK\n") and "unknown field 'comment'" in run.error
-    for field in "if_absent", "exist":
-        run = insic("transaction", f'[{{"call":"/set","key":"k","value":"new","{field}":false}}]')
-        assert run.status == 1 and f"'{field}'" in run.error
-    assert insic("get", "k").text == "old\n"
+    run = insic("transaction", f'[{{"call":"/set","key":"k","value":"new","{field}":true}}]')
+    assert run.status == 1 and f"'{field}'" in run.error
+    assert insic("--exit-codes", "get", "k").status == 3

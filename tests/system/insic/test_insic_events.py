@@ -85,11 +85,11 @@ def test_publish_takes_a_topic_and_data(insic, words, count):
 
 
 @pytest.mark.parametrize("more", [[], ["--json"]])
-def test_an_event_that_may_have_arrived_is_not_sent_again(insic, more):
+def test_an_event_that_may_have_arrived_is_sent_again_with_its_key(insic, more):
     with three(insic, [NO_LEADER], [DROP], [answer(index=7)]) as servers:
         run = insic("--root", "publish", "t", "1", *more)
-        assert [len(server.asked) for server in servers] == [1, 1, 0]
-    assert run.status == 1 and "(OUTCOME_UNKNOWN)" in run.error
+    assert run.status == 0 and [len(server.asked) for server in servers] == [1, 1, 1]
+    assert len({server.last.headers["idempotency-key"] for server in servers}) == 1
 
 
 def test_publish_as_json_is_the_servers_answer(insic):

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from fake_server import Answer, FakeServer, answer, refusal
+from fake_server import FakeServer, answer
 from harness import binaries
 from harness.client import expect
 from harness.wait import until
@@ -139,7 +139,7 @@ def test_retry_does_not_chase_jobs_that_fail_again_at_once(insic, count, step):
             dead.append(job)
         return answer(moved=len(wanted[:step]), more=len(wanted) > step)
 
-    with FakeServer(respond=respond, level=3) as server:
+    with FakeServer(respond=respond) as server:
         assert insic.at(server, "queue", "retry", "dead").text == f"OK ({count} jobs moved)\n"
     assert retried == [f"j{number}" for number in range(count)]
 
@@ -267,42 +267,6 @@ def test_wrong_options_of_jobs_send_nothing(insic, words):
         assert insic.at(server, "queue", *words.split()).status == 2 and not server.asked
 
 
-@pytest.mark.parametrize(
-    "words",
-    [
-        "queue push q v --priority 1",
-        "queue push q v --unique n",
-        "queue new q --topic a",
-        "queue new q --no-topics",
-        "queue nack q 1 --dead",
-        "queue now q j1",
-        'transaction [{"call":"/get","key":"a"},{"call":"/queue/push","key":"q","unique":"n"}]',
-        r'transaction [{"call":"\/queue\/nack","key":"q","id":"1","dead":true}]',
-    ],
-)
-def test_an_old_cluster_gets_no_option_that_it_would_ignore(insic, words):
-    with FakeServer(answer(index=7), level=3) as server:
-        run = insic.at(server, *words.split())
-    assert run.status == 1 and "UPGRADE_PENDING" in run.error
-    assert all(asked.path.endswith("/queue/list") for asked in server.asked)
-
-
-@pytest.mark.parametrize(
-    "words",
-    [
-        "queue push q v --order-key k --priority 1 --follow-up",
-        "queue new q --max-leased 1 --no-topics",
-        "queue new q --order-by-topic",
-        'transaction [{"call":"/queue/push","unique":"n"},{"call":"/queue/push","order_key":"k"}]',
-        'transaction [{"call":"/queue/new","key":"q","max_leased":1}]',
-    ],
-)
-def test_a_cluster_of_0_6_gets_no_order_key_and_no_limit(insic, words):
-    with FakeServer(answer(index=7), level=5) as server:
-        assert "UPGRADE_PENDING" in insic.at(server, *words.split()).error
-    assert not server.asked
-
-
 def test_order_keys_and_the_limit_are_set_shown_and_removed(queue, api):
     def listed():
         return dict(zip(*map(str.split, queue("list", "q").text.splitlines()), strict=True))
@@ -363,29 +327,6 @@ def test_the_jobs_of_a_key_and_the_bounds_are_shown(queue, api):
     until(lambda: "DISCARDED" in queue("list", "q").text, "the jobs expire")
 
 
-@pytest.mark.parametrize(
-    ("level", "words"),
-    [
-        (7, "new q --no-dead"),
-        (6, "new q --max-length 1"),
-        (6, "new q --expire-after 1h"),
-        (6, "items q --order-key k"),
-        (7, "items q --order-key k"),  # behind a load balancer, an older node may answer
-    ],
-)
-def test_a_node_that_would_ignore_a_bound_or_a_key_is_not_trusted(insic, level, words):
-    with FakeServer(respond=lambda _: answer(data=[{"job": "j1"}]), level=level) as server:
-        run = insic.at(server, "queue", *words.split(), "--timeout", "30s")
-    assert (run.status, run.text) == (1, "") and "UPGRADE_PENDING" in run.error
-
-
-def test_an_old_node_without_a_level_is_not_asked_to_ignore_a_priority(insic):
-    with FakeServer(refusal(400, "BAD_REQUEST", "unknown field 'priority'")) as server:
-        server.health = answer(status="ok", level_known=False)
-        run = insic.at(server, "transaction", '[{"call":"/queue/push","key":"q","priority":1}]')
-    assert run.status == 1 and "unknown field 'priority'" in run.error and len(server.asked) == 1
-
-
 def test_a_transaction_takes_the_fields_of_jobs(insic, queue, api):
     call = {"call": "/queue/push", "key": "q", "value": "v", "priority": 3, "unique": "n"}
     run = insic("transaction", json.dumps([call, call]))
@@ -396,22 +337,6 @@ def test_a_transaction_takes_the_fields_of_jobs(insic, queue, api):
 def test_a_pause_creates_no_queue(queue, api):
     assert "QUEUE_NOT_FOUND" in queue("pause", "misspelt").error
     expect(api.queue_length("misspelt"), 404)
-
-
-@pytest.mark.parametrize("level, calls", [(2, 0), (3, 1)], ids=["alone", "behind_a_balancer"])
-def test_a_pause_that_an_old_node_ignores_is_not_reported_as_done(insic, level, calls):
-    with FakeServer(answer(index=7), level=level) as server:
-        run = insic.at(server, "queue", "pause", "q")
-    assert (run.status, run.out, len(server.asked)) == (1, b"", calls)
-    assert "UPGRADE_PENDING" in run.error
-
-
-def test_an_old_cluster_takes_one_id_and_no_error(insic):
-    with FakeServer(answer(index=7), level=2) as server:
-        assert "UPGRADE_PENDING" in insic.at(server, "queue", "nack", "q", "1", "2").error
-        assert not server.asked
-        run = insic.at(server, "queue", "nack", "q", "1", "--error", "why")
-    assert run.text == "OK\n" and "keeps no errors" in run.error
 
 
 def test_max_attempts_warns_only_of_a_queue_without_a_lease(queue):
@@ -503,31 +428,6 @@ def test_foreign_wildcards_and_lost_topics_get_a_warning(queue):
     assert queue("new", "q", "--no-topics").error == ""
 
 
-def test_unset_fields_of_a_transaction_refuse_nothing(insic, queue):
-    call = {"call": "/queue/push", "key": "q", "value": "v"}
-    assert insic("transaction", json.dumps([call | {"keys": None}])).status == 0
-    refused = insic("transaction", json.dumps([call | {"lok": None}, call | {"lok": "a"}]))
-    assert refused.status != 0 and "did you mean 'lock'" in refused.error
-    with FakeServer(answer(results=[{}]), level=3) as server:
-        calls = json.dumps([call | {"priority": 0, "unique": None}])
-        assert insic.at(server, "transaction", calls).status == 0
-
-
-@pytest.mark.parametrize("field", [{"max_length": 5}, {"expire_after": 5}, {"no_dead": True}])
-def test_the_bounds_of_a_queue_need_no_level_in_a_transaction(insic, field):
-    calls, (name,) = json.dumps([{"call": "/queue/new", "key": "q"} | field]), field
-    done = answer(results=[{}])
-    with FakeServer(refusal(400, "BAD_REQUEST", f"unknown field '{name}'"), done, level=6) as old:
-        run = insic.at(old, "transaction", calls)
-    assert run.status == 0 and f"'{name}'; the server ignores it" in run.error
-
-    hidden = Answer(403, b"Forbidden")
-    with FakeServer(respond=lambda asked: done if asked.method == "POST" else hidden) as proxy:
-        proxy.health = hidden
-        run = insic.at(proxy, "transaction", calls)
-    assert (run.status, run.text, run.error) == (0, "OK\n", "")
-
-
 def test_a_consumer_passes_its_job_on_while_the_cache_is_full(insic, make_cluster):
     cluster = make_cluster(cache={"maxBytes": "1MiB"}).start()
     root, api = ["--config", cluster.config_path, "--root"], cluster.nodes[0].root()
@@ -542,12 +442,3 @@ def test_a_consumer_passes_its_job_on_while_the_cache_is_full(insic, make_cluste
     for line in ("queue push q -", "publish t -", "publish t - --json", "queue new third"):
         assert "STORAGE_FULL" in insic(*root, *line.split(), stdin=large).error
         assert insic(*root, *line.split(), "--follow-up", stdin=large).error == ""
-
-
-@pytest.mark.parametrize("line", ["queue new q", "queue push q v", "publish t 1 --json"])
-def test_an_older_cluster_gets_a_follow_up_without_the_mark(insic, line):
-    with FakeServer(answer(new_length=1), level=4) as server:
-        assert "--follow-up has no effect" in insic.at(server, *line.split(), "--follow-up").error
-        insic.environment.update(INSI_QUEUE="q", INSI_ATTEMPT="1")
-        assert insic.at(server, *line.split()).error == ""
-    assert ["follow_up" in asked.json for asked in server.asked] == [False, False]

@@ -1,4 +1,4 @@
-"""insic and several servers: who is asked in which order, old nodes, TLS and tokens. The rules that
+"""insic and several servers: who is asked in which order, TLS and tokens. The rules that
 insic shares with the libraries are in tests/clients/conformance, with the mark `also_insic`."""
 
 import subprocess
@@ -26,6 +26,7 @@ VALUE = answer(data="v", index=1)
 DONE = answer(index=1)
 READ = ("get", "k")
 WRITE = ("set", "k", "v")
+UNKEYED = ("remove", "node9")  # a write that takes no idempotency key
 
 
 def counts(servers):
@@ -82,7 +83,7 @@ def test_an_unknown_target(insic):
 )
 def test_no_other_refusal_is_tried_elsewhere(insic, other):
     with three(insic, [other], [DONE], [DONE]) as servers:
-        assert insic("--root", *WRITE).status == 1
+        assert insic("--root", *UNKEYED).status == 1
     assert counts(servers) == [1, 0, 0]
 
 
@@ -116,9 +117,9 @@ def test_what_a_node_said_counts_more_than_that_the_next_is_down(insic):
 
 
 @pytest.mark.parametrize("loss", [DROP, Answer(body=b'{"index": 1234567890}', cut=True)])
-def test_a_write_that_may_have_arrived_is_not_repeated(insic, loss):
+def test_a_write_without_a_key_that_may_have_arrived_is_not_repeated(insic, loss):
     with three(insic, [loss], [DONE], [DONE]) as servers:
-        run = insic("--root", *WRITE)
+        run = insic("--root", *UNKEYED)
     assert counts(servers) == [1, 0, 0]
     assert (run.status, run.out) == (1, b"")
     assert run.error.startswith(f"Error: no response from node0 ({servers[0].url}) after the request was sent: ")
@@ -131,7 +132,7 @@ def test_a_write_that_may_have_arrived_is_not_repeated(insic, loss):
 def test_a_write_without_an_answer_ends_with_the_timeout_and_is_unknown(insic):
     with three(insic, [HANG], [DONE], [DONE]) as servers:
         begin = time.monotonic()
-        run = insic("--root", "--timeout", "3s", *WRITE)
+        run = insic("--root", "--timeout", "3s", *UNKEYED)
         took = time.monotonic() - begin
         assert counts(servers) == [1, 0, 0]
     assert run.status == 1 and "(OUTCOME_UNKNOWN)" in run.error and 2.9 < took
@@ -142,8 +143,8 @@ def test_a_write_without_an_answer_ends_with_the_timeout_and_is_unknown(insic):
 def test_a_node_that_takes_connections_and_is_silent_gets_no_write(insic):
     with SilentPort() as silent, FakeServer(DONE) as good:
         insic.configure(silent.binding, good.binding)
-        run = insic("--root", "--timeout", "3s", *WRITE)
-    assert run.status == 0 and len(good.asked) == 1
+        run = insic("--root", "--timeout", "3s", *UNKEYED)
+    assert run.status == 0 and [asked.method for asked in good.asked].count("POST") == 1
 
 
 # ---- with an idempotency key
@@ -155,18 +156,10 @@ def keys(servers):
 
 def test_a_leased_pop_is_repeated_with_its_key(insic):
     item = Answer(body=b'{"key":"q","value":"v","index":7,"id":"1-2-1","attempt":1,"lease":60}')
-    with three(insic, [DROP], [item], [NO_LEADER], level=1) as servers:
+    with three(insic, [DROP], [item], [NO_LEADER]) as servers:
         run = insic("--root", "queue", "pop", "q", "--lease", "1m")
     assert (run.status, run.text) == (0, "1-2-1\tv\n")
     assert len(keys(servers)) == 1 and counts(servers) == [1, 1, 0]
-
-
-def test_a_command_of_many_writes_does_not_repeat_one_without_a_key(insic):
-    lines = "".join(f'{{"key":"{number}","value":"v"}}\n' for number in range(1500))
-    insic.write("data", lines)
-    with three(insic, [DONE, DROP], [DONE], [DONE]) as servers:
-        run = insic("--root", "import", "data")
-        assert run.status == 1 and "OUTCOME_UNKNOWN" in run.error and counts(servers) == [2, 0, 0]
 
 
 def test_pages_are_fetched_from_the_node_that_answered(insic):
@@ -241,7 +234,7 @@ def test_a_bad_endpoint_in_the_environment(insic):
 
 
 def test_an_endpoint_with_a_wrong_path_is_named(insic):
-    with FakeServer(refusal(404, "NOT_FOUND", "there is no such path")) as server:
+    with FakeServer(answer(404, error_type="NOT_FOUND", reason="path")) as server:
         run = insic("--endpoint", server.url + "/v1", "--key", KEY, "--exit-codes", *READ)
     assert run.status == 1
     assert run.error == f"Error: {server.url}/v1 has no path /db/api/v1/get (NOT_FOUND)\n"

@@ -45,7 +45,7 @@ def paths(server):
 )
 def test_a_request_is_repeated_after_429(insic, words, good):
     insic.write("items", '{"key":"k","value":"v"}')
-    with FakeServer(limited(), limited(), good, level=2) as server:
+    with FakeServer(limited(), limited(), good) as server:
         run = insic.at(server, *words)
     assert (run.status, run.err) == (0, b"")
     assert server.asked == [server.last] * 3
@@ -74,7 +74,7 @@ def test_a_release_is_repeated(insic, trouble):
 
 
 def test_a_release_whose_response_was_lost_is_not_a_lost_lock(insic):
-    with FakeServer(DONE, DROP, refusal(409, "LOCK_LOST")) as server:
+    with FakeServer(DONE, DROP, refusal(422, "KEY_REUSED"), refusal(409, "LOCK_LOST")) as server:
         run = insic.at(server, "lock", "l", "--", "true")
     assert (run.status, run.err) == (0, b"")
 
@@ -109,7 +109,7 @@ def test_a_long_wait_is_repeated_while_the_request_before_is_open(insic):
         third.set()
         return DONE
 
-    with FakeServer(respond=respond, level=2) as server:
+    with FakeServer(respond=respond) as server:
         words = "lock", "l", "--ttl", "1h", "--wait", "1h", "--", "echo", "ran"
         run = insic.at(server, "--timeout", "3500ms", *words)  # it repeats after three timeouts
     assert (run.status, run.text) == (0, "ran\n")
@@ -125,7 +125,7 @@ def test_the_grant_of_a_late_copy_that_replaces_a_wait_is_released(insic):
             return answer(holders=[{"owner": server.asked[0].json["owner"], "fence": 5}])
         return DONE
 
-    with FakeServer(respond=respond, level=2) as server:
+    with FakeServer(respond=respond) as server:
         run = insic.at(server, "lock", "l", "--wait", "1h", "--", "true")
     assert run.status == 0
     assert paths(server)[:4] == ["/lock/acquire", "/lock/get", "/lock/release", "/lock/acquire"]
@@ -191,7 +191,7 @@ def test_a_node_without_a_leader_is_worth_more_than_silent_ones(insic, place):
 @pytest.mark.slow
 @pytest.mark.parametrize("words", [["set", "k", "v"], ["queue", "pop", "q"]])
 def test_after_no_leader_a_silent_node_does_not_make_the_outcome_unknown(insic, words):
-    with FakeServer(NO_LEADER, level=2) as node, SilentPort() as silent:
+    with FakeServer(NO_LEADER) as node, SilentPort() as silent:
         insic.configure(node.binding, silent.binding)
         run = insic("--root", "--timeout", "8s", *words)
     assert run.error == "Error: no leader is known (NO_LEADER)\n"

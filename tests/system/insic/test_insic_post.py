@@ -263,29 +263,24 @@ def test_a_commit_keeps_its_lease_until_it_gives_up(insic, route, refused, text)
     assert text in nack["error"] and server.calls("extend") and len(route.jobs) == 1
 
 
-def test_batches_fan_out_order_keys_and_a_rate_limit(work, api, route):
-    marker = f"q/parts/{'a' * 32}/000"
+def test_batches_order_keys_and_a_rate_limit(work, api, route):
     route.script = {
         "part": [
             lambda job: done(
                 {"call": "/queue/push", "key": "q", "value": "more", "batch": job["batch"]}
             )
         ],
-        "fanned": [done(WRITE)],
         "2": [answer(outcome="retry", delay=0), answer(outcome="postpone", delay=0)],
     }
     fill(api, rate_limit=2, rate_per=0.2)
     batches.begin(api, "b")
     batches.push_parts(api, "q", "b", ["part"])
     expect(batches.write(api, "seal", "b"), 200)
-    expect(api.set(marker, ""), 200)
-    expect(api.push("q", "fanned", order_key=marker, headers={"insi-part": "1"}), 200)
     for value in "123":
         expect(api.push("q", value, order_key="k"), 200)
     assert finish(work("--burst", "--jobs", "3")).status == 0
     assert [job["value"] for job in route.jobs if job.get("order_key") == "k"] == list("12223")
     assert batches.progress(api, "b")[2:] == (0, 2, 0)
-    assert (api.get(marker).status, api.get("written").status) == (404, 200)
 
 
 # ---- probes

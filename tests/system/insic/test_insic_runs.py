@@ -68,8 +68,7 @@ def test_zero_needs_a_unit_and_m_gets_a_warning(jobs):
 )
 def test_what_may_be_a_month_does_not_delete_days_of_runs(insic, keep, oldest, status):
     page = answer(data=[], oldest=oldest, index=7)
-    page.headers["Preference-Applied"] = "handling=strict"
-    with FakeServer(page, level=11) as server:
+    with FakeServer(page) as server:
         run = insic.at(server, "queue", "new", "q", "--keep-runs", keep)
     assert run.status == status and f"write {keep}in, or days up to 31d" in run.error
     assert any(asked.method == "POST" for asked in server.asked) == (status == 0)
@@ -129,8 +128,6 @@ def test_again_pushes_the_fields_of_the_run_as_a_new_job(jobs, api):
 def test_again_refuses_what_would_not_be_the_same_job(jobs, api):
     refused = {
         complete(api, "x" * 20000): "only a preview",
-        complete(api, headers={"insi-part": "1"}): "fan_out",
-        complete(api, headers={"insi-parts": "q/parts/"}): "fan_out",
         push(api): "queue retry",
     }
     fail(api)
@@ -141,18 +138,3 @@ def test_again_refuses_what_would_not_be_the_same_job(jobs, api):
         run = jobs("again", "q", job)
         assert (run.status, run.text) == (1, "") and cause in run.error
     assert len(api.all_items("q")) == 1
-
-
-@pytest.mark.parametrize(
-    "words",
-    [
-        ["queue", "new", "q", "--keep-runs", "7d", "--max-length", "5"],
-        ["queue", "runs", "q"],
-        ["queue", "again", "q", "j1110c50101c7"],
-        ["transaction", '[{"call":"/queue/new","key":"q","keep_runs":60}]'],
-    ],
-)
-def test_a_cluster_of_1_0_gets_no_request(insic, words):
-    with FakeServer(answer(index=7), level=10) as server:
-        run = insic.at(server, *words)
-    assert run.status == 1 and "UPGRADE_PENDING" in run.error and not server.asked

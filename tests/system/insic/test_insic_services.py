@@ -125,12 +125,6 @@ def test_atomic_add_of_what_is_no_number(insic, delta):
     assert run.error.startswith("Error: <delta> must be a whole number of 64 bits")
 
 
-def test_atomic_new_of_one_that_exists(insic):
-    with FakeServer(refusal(409, "CONFLICT", "the server's words")) as server:
-        run = insic.at(server, "atomic", "new", "hits")
-    assert (run.status, run.error) == (1, "Conflict: counter 'hits' already exists\n")
-
-
 def test_atomic_new_takes_true_or_false(insic):
     with FakeServer() as server:
         run = insic.at(server, "atomic", "new", "k", "yes")

@@ -32,7 +32,7 @@ class Node(FakeServer):
     """Gives one answer to probes, and another one to calls, after a delay."""
 
     def __init__(self, probe: Answer | Callable[[], Answer], call: Answer, delay: float = 0, **how):
-        super().__init__(call, level=5, **how)
+        super().__init__(call, **how)
         self.probe, self.delay, self.probes = probe, delay, []
 
     def on_request(self, asked: Asked) -> Answer:
@@ -47,7 +47,7 @@ class Node(FakeServer):
 def ready_after(sick: Node, call: Answer, **how) -> Node:
     """A node that serves calls, but is ready only once `sick` has got a call and a probe.
 
-    Otherwise a pause of the test could make insic move earlier, while it still asks for the level.
+    Otherwise a pause of the test could make insic move earlier, while it still probes /healthz.
     """
     return Node(lambda: READY if sick.asked and sick.probes else NO_LEADER, call, **how)
 
@@ -113,15 +113,12 @@ def test_probes_use_tls_and_trust_only_the_ca(insic, serve, tmp_path):
 
 def test_a_moved_wait_for_a_lock_stays_open_to_keep_its_place(insic, serve):
     slow, ready = serve(SilentPort(), Node(NO_LEADER, HANG))
-    with insic.start("--root", "--timeout", "5m", "lock", "l", "--wait", "1h", "--", "true"):
-        with slow.socket.accept()[0] as health:
-            health.recv(4096)
-            health.sendall(b'HTTP/1.0 200 OK\r\n\r\n{"level":5}')
-        with accept_call(slow) as acquire:
-            ready.probe = READY
-            until(lambda: ready.asked, "the wait moves")
-            assert ready.last.headers["idempotency-key"].encode() in acquire.recv(4096)
-            assert not select.select([acquire], [], [], 0)[0], "insic has left the line"
+    words = "--root", "--timeout", "5m", "lock", "l", "--wait", "1h", "--", "true"
+    with insic.start(*words), accept_call(slow) as acquire:
+        ready.probe = READY
+        until(lambda: ready.asked, "the wait moves")
+        assert ready.last.headers["idempotency-key"].encode() in acquire.recv(4096)
+        assert not select.select([acquire], [], [], 0)[0], "insic has left the line"
 
 
 @pytest.mark.parametrize("wait", [1, 60])

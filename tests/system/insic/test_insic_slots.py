@@ -1,11 +1,11 @@
-"""From level 4 on, insic's writes take a slot, and still happen at most once."""
+"""insic's writes take a slot, and still happen at most once."""
 
 from fake_server import DROP, Answer, FakeServer, answer, refusal
 from harness.client import expect
 from harness.wait import until
 
 MORE, LAST = answer(deleted=1, more=True), answer(deleted=1, more=False)
-REUSED, PENDING = refusal(422, "KEY_REUSED"), refusal(503, "UPGRADE_PENDING")
+REUSED = refusal(422, "KEY_REUSED")
 DELETE = ("delete", "--prefix", "a")
 
 
@@ -14,59 +14,27 @@ def slots(server):
 
 
 def test_each_write_has_the_next_number_and_its_repetition_the_same(insic):
-    with FakeServer(MORE, DROP, LAST, level=4) as server:
+    with FakeServer(MORE, DROP, LAST) as server:
         assert insic.at(server, *DELETE).status == 0
     name = slots(server)[0].removesuffix(":1")
     assert slots(server) == [f"{name}:1", f"{name}:2", f"{name}:2"]
     assert server.asked[1].headers == server.asked[2].headers
 
 
-def test_a_write_keeps_its_form_while_the_level_rises(insic):
-    unknown = refusal(503, "OUTCOME_UNKNOWN")
-    unknown.headers["Insi-Level"] = "4"
-    with FakeServer(unknown, MORE, LAST, level=3) as server:
-        assert insic.at(server, *DELETE).status == 0
-    assert [slot is not None for slot in slots(server)] == [False, False, True]
-
-
 def test_a_slot_that_a_clone_has_used_is_replaced(insic):
-    with FakeServer(REUSED, LAST, level=4) as server:
+    with FakeServer(REUSED, LAST) as server:
         assert insic.at(server, *DELETE).status == 0
     assert None not in slots(server) and len(set(slots(server))) == 2
 
 
-def test_after_a_restore_to_a_lower_level_writes_take_keys_again(insic):
-    def respond(asked):
-        server.health = answer(status="ok", level=3)
-        return PENDING if "idempotency-slot" in asked.headers else LAST
-
-    with FakeServer(respond=respond, level=4) as server:
-        assert insic.at(server, *DELETE).status == 0
-    assert [slot is not None for slot in slots(server)] == [True, False]
-
-
-def test_a_write_takes_no_new_key_if_only_one_node_lacks_a_level(insic):
-    """A proxy may have sent a copy to another node."""
-    with FakeServer(PENDING, LAST, level=4) as server:
-        run = insic.at(server, *DELETE)
-    assert run.status == 1 and "UPGRADE_PENDING" in run.error and len(server.asked) == 1
-
-
-def test_a_write_has_its_key_although_a_proxy_hides_the_level(insic):
+def test_a_write_keeps_its_key_after_the_refusal_of_a_proxy(insic):
     page = Answer(404, b"<html>")
-    with FakeServer(page, page) as hidden, FakeServer(LAST, level=4) as server:
+    with FakeServer(page, page) as hidden, FakeServer(LAST) as server:
         hidden.health = page
         urls = f"{hidden.url},{server.url}"
         assert insic("--endpoint", urls, "--key", "insi_" + "k" * 43, *DELETE).status == 0
     assert hidden.last.method == "POST"
     assert hidden.last.headers["idempotency-key"] == server.last.headers["idempotency-key"]
-
-
-def test_a_write_in_doubt_keeps_its_slot_after_a_restore(insic):
-    with FakeServer(DROP, PENDING, LAST, level=4) as server:
-        run = insic.at(server, *DELETE)
-    assert run.status == 1 and "OUTCOME_UNKNOWN" in run.error
-    assert len(slots(server)) == 2 and len(set(slots(server))) == 1
 
 
 def test_more_jobs_are_done_than_the_cluster_has_keys(insic, make_cluster):

@@ -1,7 +1,6 @@
 """insic with steps and signals. test_insic_copy.py and test_undo.py bring journals back."""
 
 import json
-from dataclasses import replace
 
 import pytest
 
@@ -91,10 +90,10 @@ def test_a_signal_looks_for_its_order_key_three_times(insic, misses, status, err
     def respond(asked):
         if asked.method == "GET":
             found = answer(data=[{"job": f"j{len(server.asked) // 2}"}])
-            return replace(found, headers={"Preference-Applied": "handling=strict"})
+            return found
         return refusal(404, "NOT_FOUND") if len(server.asked) <= 2 * misses else answer(index=7)
 
-    with FakeServer(respond=respond, level=12) as server:
+    with FakeServer(respond=respond) as server:
         run = insic.at(server, "queue", "signal", "q", "paid", "--order-key", "7")
         assert [asked.json["job"] for asked in server.asked[1::2]] == ["j0", "j1", "j2"]
     assert (run.status, len(run.error.splitlines())) == (status, errors), run
@@ -165,15 +164,6 @@ def test_a_transaction_records_a_step_and_sends_a_signal(jobs, insic, api):
     ]
     assert insic("transaction", json.dumps(calls)).text == "OK\nOK\n"
     assert item(api, "q", job["job"])["journal"] == [step("charge"), signal("packed")]
-
-
-def test_an_older_cluster_gets_no_signal_and_no_journal(insic):
-    push = {"call": "/queue/push", "key": "q", "value": "v", "journal": [step("charge")]}
-    with FakeServer(respond=lambda _: answer(status="ok", level=11)) as server:
-        for words in ["queue", "signal", "q", "j1", "packed"], ["transaction", json.dumps([push])]:
-            run = insic.at(server, *words)
-            assert run.status == 1 and "UPGRADE_PENDING" in run.error, run
-        assert server.asked == []
 
 
 def test_a_route_keeps_its_step_and_a_burst_leaves_the_waiting_job(work, route, api):  # noqa: F811

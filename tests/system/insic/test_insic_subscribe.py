@@ -340,7 +340,8 @@ def test_a_target_is_asked_alone(insic):
 @pytest.mark.extra
 @pytest.mark.slow
 def test_a_node_that_does_not_answer_is_left(insic):
-    with three(insic, [HANG], [stream(text(1), HOLD)], [HANG]) as servers:
+    pings = [lambda: time.sleep(1), b":\n\n"] * 20
+    with three(insic, [HANG], [stream(text(1), *pings, HOLD)], [HANG]) as servers:
         with insic.start("--root", "--timeout", "9s", "subscribe", "t") as running:
             assert running.wait_lines(1) == [line(1)]
             time.sleep(6.1)  # the time is for the answer, not for the stream
@@ -375,7 +376,7 @@ def test_comments_keep_a_stream(insic):
     [
         (refusal(403, "FORBIDDEN", "no"), "no (FORBIDDEN)"),
         (refusal(400, "BAD_REQUEST", "no topic"), "no topic (BAD_REQUEST)"),
-        (refusal(404, "NOT_FOUND", "no such path"),
+        (answer(404, error_type="NOT_FOUND", reason="path"),
          "URL has no path /db/api/v1/events/stream (NOT_FOUND)"),
     ],
     ids=["403", "400", "404"],

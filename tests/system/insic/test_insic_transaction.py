@@ -56,7 +56,7 @@ def test_bad_input_is_not_sent(insic, argument, stdin, status, message):
 
 
 def test_a_lost_response_repeats_the_request_with_its_key(insic):
-    with FakeServer(DROP, DROP, DONE, level=2) as server:
+    with FakeServer(DROP, DROP, DONE) as server:
         assert insic.at(server, "transaction", CALLS).text == "OK\n"
     assert [asked.body for asked in server.asked] == [BODY] * 3
     assert len({asked.headers["idempotency-key"] for asked in server.asked}) == 1

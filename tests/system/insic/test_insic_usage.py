@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from fake_server import FakeServer, SilentPort, answer, refusal
+from fake_server import FakeServer, SilentPort, answer
 from harness import timing
 from harness.terminal import on_a_terminal
 from insic_tool import KEY, listed_commands
@@ -358,7 +358,7 @@ def test_version(insic):
 
 
 def test_errors_are_red_on_a_terminal_alone(insic, tmp_path):
-    with FakeServer(refusal(409, "CONFLICT", "no")) as server:
+    with FakeServer(answer(409, error_type="CONFLICT", reason="exists")) as server:
         arguments = ["--endpoint", server.url, "--key", KEY, "setnx", "k", "v"]
         plain = b"Conflict: key 'k' already exists\r\n"
         assert on_a_terminal(tmp_path, *arguments) == b"\x1b[31mConflict:\x1b[0m key 'k' already exists\r\n"

@@ -4,7 +4,6 @@ import pytest
 
 from fake_server import FakeServer, answer, refusal
 from harness.wait import until
-from insic_tool import KEY
 
 TAKES_A_VALUE = [
     (["set", "k", "-"], "value"),
@@ -54,12 +53,10 @@ def test_a_large_value_comes_from_stdin(insic):
 @pytest.mark.parametrize(
     "arguments, stdin, status, message",
     [
-        (["set", "k", "-"], b"\xff\0", 1, "the value is not UTF-8, and the cluster takes only text "
-         "until all nodes are upgraded (UPGRADE_PENDING)"),
         (["cas", "k", "-", "-"], b"v", 2, "only one argument can be '-'"),
         (["set", "k", "-"], b"x" * (65 << 20), 1, "stdin is larger than 64 MiB"),
     ],
-    ids=["bytes", "twice", "large"],
+    ids=["twice", "large"],
 )
 def test_what_cannot_be_taken_from_stdin_is_not_sent(insic, arguments, stdin, status, message):
     with FakeServer() as server:

@@ -75,7 +75,7 @@ class Script(FakeServer):
     """Gives each path its answers in turn. After them pops wait, and other calls succeed."""
 
     def __init__(self, insic, settings=(), **answers):
-        super().__init__(respond=self._respond, level=3)
+        super().__init__(respond=self._respond)
         self.left = {"list": [answer(data=[{"key": "q", **dict(settings)}])] * 100} | answers
         insic.environment.update(INSI_ENDPOINT=self.url, INSI_API_KEY=KEY)
 
@@ -376,7 +376,7 @@ def test_an_ack_outlasts_a_route_that_is_lost_for_any_time(insic):
 @pytest.mark.parametrize("refused", [REVOKED, Answer(403, b"a page"), Answer(409, b"a page")])
 def test_only_a_401_from_all_endpoints_stops_a_worker_that_was_served(insic, refused):
     answers = {"pop": [refused, popped(), REVOKED], "ack": [refused]}
-    with Script(insic, **answers) as server, FakeServer(level=3) as other:
+    with Script(insic, **answers) as server, FakeServer() as other:
         other.respond = lambda _: REVOKED if not server.left["pop"] else Answer(404, b"a page")
         run = insic("--endpoint", f"{server.url},{other.url}", "work", "q", "--", "cat")
     assert (run.status, run.out, len(server.calls("ack"))) == (1, b"v", 2)
@@ -446,12 +446,6 @@ def test_all_slots_share_one_name(work, api, insic, flags):
         assert "1 to 119 bytes" in insic("work", "q", "--consumer", wrong, "--", "true").error
 
 
-def test_the_first_pop_has_a_name_that_an_older_node_may_ignore(insic):
-    with Script(insic) as server, insic.start("work", "q", "--", "true"):
-        pop = server.await_calls("pop", 1)[0]
-    assert "consumer" in pop.json and "prefer" not in pop.headers
-
-
 def test_an_idle_wait_ends_at_a_whole_second(insic):
     with Script(insic) as server:
         before = time.time()
@@ -487,12 +481,6 @@ def test_a_worker_that_stops_gives_up_an_ack_after_the_timeout(insic):
 def test_a_wrong_token_stops_all_slots_with_one_error(work, insic):
     run = insic("--key", KEY, "work", "q", "--jobs", "5", "--", "true")
     assert run.status == 1 and run.error.count("\n") == 1 and "AUTHENTICATION_FAILED" in run.error
-
-
-def test_an_old_cluster_gets_a_job_back_although_the_attempt_counts(insic):
-    with Script(insic, pop=[popped()], nack=[refusal(503, "UPGRADE_PENDING")]) as server:
-        assert insic("work", "q", "--", "/").status == 126
-    assert [nack.json.get("counts") for nack in server.calls("nack")] == [False, None]
 
 
 # ---- signals
@@ -570,3 +558,12 @@ def test_wrong_usage_pops_nothing(insic, words):
     with FakeServer() as server:
         assert insic.at(server, "work", *words.split()).status == 2
     assert not server.asked
+
+
+def test_a_part_of_a_fan_out_becomes_a_dead_letter_without_running(work, api, insic):
+    fill(api, dead="dead")
+    expect(api.push("q", "part", headers={"insi-part": "1"}), 200)
+    with work("touch ran", "--burst") as running:
+        assert "replace them by batches" in running.end().error
+    (letter,) = api.all_items("dead")
+    assert "let all fan-outs end" in letter["error"] and not (insic.folder / "ran").exists()
