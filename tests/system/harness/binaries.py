@@ -12,13 +12,6 @@ STATE_WORKERS = ("storage", "cacheq", "events")
 WORKERS = ("raft", *STATE_WORKERS, "gateway")
 
 
-@functools.cache
-def knows_confine(insid):
-    """Releases before 0.9.0 refuse a file with that setting."""
-    with open(insid, "rb") as program:
-        return b"confine" in program.read()
-
-
 def is_instrumented():
     """A confined worker can neither save the counts of `make coverage` nor check for leaks."""
     return BUILD.endswith("-coverage") or sanitized()

@@ -5,7 +5,6 @@ import signal
 import subprocess
 import time
 from contextlib import closing
-from pathlib import Path
 
 from . import binaries, processes
 from .client import Client, Dropped
@@ -32,19 +31,6 @@ class Node:
         self.prefix = []  # a command that runs insid, such as nsenter
         self.connect = None  # how clients reach it, when not as usual
         self.environment = {}  # of each start
-
-    @property
-    def insid(self):
-        return self._insid
-
-    @insid.setter
-    def insid(self, path):
-        """An earlier release takes `confine` out of the file, and so from all its nodes."""
-        self._insid = path
-        if self.settings.values.get("confine") and not binaries.knows_confine(path):
-            del self.settings.values["confine"]
-            file = Path(self.config_path)
-            file.write_text(file.read_text("utf-8").replace("confine: true\n", ""), "utf-8")
 
     # ---- start and stop
 

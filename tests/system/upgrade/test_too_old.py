@@ -3,7 +3,7 @@
 from contextlib import closing
 
 import pytest
-from upgrading import LAST, REFUSED, Contents, expect_stop
+from upgrading import LAST, REFUSED, SUPPORTED, Contents, expect_stop
 
 from harness import binaries
 from harness.client import expect
@@ -53,3 +53,23 @@ def test_no_new_cluster_replaces_the_running_one(make_old, release):
     assert run.returncode == 1 and b"nothing was changed" in run.stderr
     with closing(other.root()) as root:
         expect(root.set("key", "value"), 200)
+
+
+def test_a_new_node_says_what_holds_the_level_back(make_old):
+    """An older leader does not raise the level while a member is down."""
+    upgrade = make_old(release=REFUSED, limits={"requestTimeout": "5s"})
+    cluster, contents = upgrade.cluster, Contents(upgrade.cluster)
+    *running, absent = cluster.nodes
+    for node in cluster.nodes:
+        expect_stop(node)
+    cluster.rewrite(raft={"electionTimeout": "3s"})  # the leader outlasts a restart of its follower
+    for node in running:
+        upgrade.install(node, SUPPORTED[0].insid, wait=False)
+    [node] = set(running) - {cluster.wait_leader(running)}
+    upgrade.install(node, wait=False)
+    wait_unready(node, f"level {REFUSED.level}", "member that is down", "remove")
+    with closing(node.client(contents.token)) as client:
+        assert "member that is down" in expect(client.set("set", "no"), 503).json["message"]
+    upgrade.install(absent)
+    node.wait_ready()
+    contents.check(node)

@@ -9,6 +9,7 @@
 #include "base/version.h"
 #include "ipc/entry.h"
 #include "procs/raft/members/level.h"
+#include "shm/pages/standing.h"
 #include "tests/unit/raft/peer_nodes.h"
 
 static struct group group;
@@ -100,6 +101,9 @@ Test(level, gateways_know_no_level_below_the_lowest)
     board_write_caught_up(board, 9);
     board_raise_level(board, INSI_LOWEST_LEVEL - 1);
     cr_assert_not(board_knows_level(board));
+    char text[MISSING_TEXT_BYTES];
+    cr_assert(standing_describe(text, nullptr, "node0", board, &(struct board_lease){}));
+    cr_assert_not_null(strstr(text, "level 11, and needs level 12: start each member"));
     board_raise_level(board, INSI_LOWEST_LEVEL);
     cr_assert(board_knows_level(board));
 }
