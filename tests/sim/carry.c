@@ -58,8 +58,10 @@ static void sim_carry_write(struct sim_world *world, struct sim_node *node,
         sim_log_append(&node->log, update->append_first + i, &write->entries[i]);
         sim_check_entry(world, node, update->append_first + i);
     }
-    if (config && update->role == RAFT_LEADER)
+    if (config && update->role == RAFT_LEADER) {
         sim_check_config(world, node, update->append_last);
+        sim_learners_on_config(world, node, config);
+    }
 }
 
 static void sim_carry_install(struct sim_world *world, struct sim_node *node,

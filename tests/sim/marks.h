@@ -24,6 +24,8 @@
     X(config_rollbacks, "configs that were cut away")                                              \
     X(learner_added, "learners added")                                                             \
     X(learner_promoted, "learners promoted")                                                       \
+    X(promotion_unsent, "promotions whose leader was cut off before it sent them")                 \
+    X(learner_newest, "leaders that were lost while a learner had the newest log")                 \
     X(voter_removed, "voters removed")                                                             \
     X(leader_removed, "leaders that removed themselves")                                           \
     X(removal_proven, "removals that were taken although disks may hang")                          \

@@ -119,6 +119,13 @@ static void sim_members_transfer(struct sim_world *world, struct sim_node *leade
         leader->asked_transfer = asked;
 }
 
+bool sim_members_can_lose(struct sim_world *world, const struct sim_node *node)
+{
+    for (uint32_t i = 0; i < world->node_count; i++)
+        world->core[i] = !world->nodes[i].gone;
+    return sim_calm_can_spare(world, sim_node_number(world, node));
+}
+
 /* A machine whose disk is lost for ever, or that restarts without the end of its log, or cannot
  * read it. */
 static void sim_members_wipe(struct sim_world *world, enum sim_fault fault)
@@ -128,9 +135,7 @@ static void sim_members_wipe(struct sim_world *world, enum sim_fault fault)
         return; /* a learner may be promoted just now */
     if (world->now_ns < world->changed_ns + 4 * world->profile.election_ns)
         return; /* a config may be under way that nobody has in its log */
-    for (uint32_t i = 0; i < world->node_count; i++)
-        world->core[i] = !world->nodes[i].gone;
-    if (!sim_calm_can_spare(world, sim_node_number(world, victim)))
+    if (!sim_members_can_lose(world, victim))
         return;
     sim_node_kill_machine(world, victim);
     if (fault == SIM_FAULT_wipe) {

@@ -1,5 +1,5 @@
-/* nemesis.c - what goes wrong, by the weights of the seed's profile, here and in links.c and
- * members.c. Some faults wait for a change of members, a transfer, a conflict or a new leader.
+/* nemesis.c - what goes wrong, by the seed's profile, here and in links.c, members.c and
+ * learners.c. Some faults wait for a change of members, a transfer, a conflict or a new leader.
  *
  *   network    loss and duplicates, each up to 30 %; delays with tails of several election
  *              timeouts; reordering; isolation of a node, of one direction, of one link; splits;

@@ -216,6 +216,9 @@ static void sim_node_vote_marks(struct sim_world *world, const struct sim_node *
 void sim_node_receive(struct sim_world *world, struct sim_node *node, struct sim_message *message)
 {
     struct raft_entry entries[SIM_APPEND_MAX];
+    struct sim_node *from = sim_node_by_id(world, message->raft.from);
+    if (from->is_silenced)
+        return;
     if (message->raft.kind == RAFT_MESSAGE_APPEND) {
         CHECK(message->raft.append.count <= SIM_APPEND_MAX);
         for (uint32_t i = 0; i < message->raft.append.count; i++)
@@ -234,6 +237,8 @@ void sim_node_receive(struct sim_world *world, struct sim_node *node, struct sim
     node->receiving = NULL;
     if (message->raft.kind == RAFT_MESSAGE_APPEND && update.term == message->raft.term)
         sim_promise_hear(world, node, &message->raft);
+    if (update.append_kind == RAFT_APPEND_RECEIVED)
+        sim_learners_on_entries(world, node, from);
 }
 
 void sim_node_time(struct sim_world *world, struct sim_node *node)

@@ -38,22 +38,6 @@ static const struct sim_promise *sim_promise_to(struct sim_world *world, uint64_
     return NULL;
 }
 
-static bool sim_config_is_voter(const struct raft_config *config, uint64_t id)
-{
-    for (uint32_t i = 0; i < config->count; i++)
-        if (config->members[i].id == id)
-            return config->members[i].voter;
-    return false;
-}
-
-static uint32_t sim_config_voters(const struct raft_config *config)
-{
-    uint32_t voters = 0;
-    for (uint32_t i = 0; i < config->count; i++)
-        voters += config->members[i].voter;
-    return voters;
-}
-
 /* Whether no lease rests on the promise any more: its leader has revoked it, or a newer leader
  * exists, which could not have been elected under such a lease. */
 static bool sim_promise_is_void(struct sim_world *world, const struct sim_promise *promise)

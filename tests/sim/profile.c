@@ -84,7 +84,8 @@ static void sim_profile_faults(struct sim_world *world)
         profile->weights[i] = (uint32_t)sim_draw_some(world, quiet, 1, 10);
         profile->weight_sum += profile->weights[i];
     }
-    if (profile->voters == 1 || sim_chance(world, 300))
+    profile->learner_permille = (uint32_t)sim_draw_some(world, 800, 200, 1000);
+    if (profile->voters == 1 || profile->learner_permille > 0 || sim_chance(world, 300))
         for (uint32_t i = SIM_FAULT_add; i <= SIM_FAULT_promote; i++) {
             profile->weights[i] += 3;
             profile->weight_sum += 3;
@@ -122,14 +123,15 @@ void sim_profile_print(const struct sim_world *world, FILE *out)
         "profile: voters=%u spares=%u election=%lums heartbeat=%lums reads=%s loss=%u "
         "duplicate=%u delay=%luus way=%luus tail=%lums reorder=%d fsync=%luus slow=%u apply=%luus "
         "gateway_pause=%u clock=%u snapshot_gap=%lu append=%u window=%u bytes=%lu "
-        "manual=%d client=%lums nemesis=%lums chaos=%lums leave=%d\n",
+        "manual=%d client=%lums nemesis=%lums chaos=%lums leave=%d learner=%u\n",
         p->voters, p->spares, p->election_ns / SIM_MS, p->heartbeat_ns / SIM_MS,
         p->reads == RAFT_READS_LEASE ? "lease" : "index", p->loss_permille, p->duplicate_permille,
         p->delay_ns / 1000, p->entry_way_ns / 1000, p->delay_tail_ns / SIM_MS, p->reorder,
         p->fsync_ns / 1000, p->fsync_slow_permille, p->apply_ns / 1000, p->gateway_pause_permille,
         p->clock_spread, p->snapshot_gap, p->append_entries, p->window_messages,
         p->uncommitted_bytes, p->manual_promotion, p->client_gap_ns / SIM_MS,
-        p->nemesis_gap_ns / SIM_MS, p->chaos_ns / SIM_MS, p->leave_some_broken);
+        p->nemesis_gap_ns / SIM_MS, p->chaos_ns / SIM_MS, p->leave_some_broken,
+        p->learner_permille);
     fprintf(out, "faults:");
     for (uint32_t i = 0; i < SIM_FAULTS; i++)
         if (p->weights[i] > 0)

@@ -142,6 +142,7 @@ struct sim_node {
     bool up;          /* the machine runs */
     bool never_whole; /* its first worker does not come back */
     bool gone; /* the node is gone for good: its disk is lost, and its id is not used again */
+    bool is_silenced;     /* ... and its messages in flight are lost too */
     uint64_t saved_index; /* what its saved maps have applied, if its log has lost that; else 0 */
     uint64_t started_ns;  /* the raft process, this time */
     uint64_t boot, incarnation;        /* how often machine and raft process were started */
@@ -309,7 +310,8 @@ struct sim_profile {
     uint64_t uncommitted_bytes;
     bool manual_promotion;
     uint32_t weights[SIM_FAULTS], weight_sum;
-    uint32_t chase_permille; /* another fault right after a change, transfer or snapshot */
+    uint32_t chase_permille;   /* another fault right after a change, transfer or snapshot */
+    uint32_t learner_permille; /* the leader fails at the worst moments of a join (learners.c) */
     uint64_t chaos_ns;
     bool leave_some_broken; /* some nodes stay broken when faults are over for the others */
 };
@@ -402,6 +404,8 @@ void sim_run(struct sim_world *world);
     __attribute__((format(printf, 3, 4)));
 const struct raft_config *sim_keep_config(struct sim_world *world,
                                           const struct raft_config *config);
+bool sim_config_is_voter(const struct raft_config *config, uint64_t id);
+uint32_t sim_config_voters(const struct raft_config *config);
 bool sim_chance(struct sim_world *world, uint32_t permille);
 uint64_t sim_below(struct sim_world *world, uint64_t bound);           /* 0 for a bound of 0 */
 void sim_mix(struct sim_world *world, uint64_t value);                 /* into the world's hash */
@@ -533,6 +537,8 @@ bool sim_members_change(struct sim_world *world, struct sim_node *leader,
 bool sim_members_can_spare(struct sim_world *world, struct sim_node *leader, uint64_t id);
 enum peer_verdict sim_members_replace(struct sim_world *world, struct sim_node *leader,
                                       uint64_t id);
+/* Whether the nodes that are not gone have every majority without this one. */
+bool sim_members_can_lose(struct sim_world *world, const struct sim_node *node);
 bool sim_members_add_new(struct sim_world *world, struct sim_node *leader);
 /* True: the core can do without this node, which is then taken out of it. */
 bool sim_calm_can_spare(struct sim_world *world, uint32_t number);
@@ -542,6 +548,14 @@ void sim_calm_begin(struct sim_world *world);
 void sim_calm_again(struct sim_world *world); /* the core must recover once more, from now on */
 struct sim_node *sim_calm_leader(struct sim_world *world); /* the core's newest one, or NULL */
 bool sim_calm_done(struct sim_world *world); /* all is well; fails the seed when it is too late */
+
+/* learners.c: a leader fails while a node joins */
+/* The leader has appended this config, and has not sent it yet. */
+void sim_learners_on_config(struct sim_world *world, const struct sim_node *leader,
+                            const struct raft_config *config);
+/* The node has taken entries from this one. Call it between steps. */
+void sim_learners_on_entries(struct sim_world *world, const struct sim_node *node,
+                             struct sim_node *leader);
 
 /* hanging.c: call this at each heartbeat once the faults are over. True: the seed has passed. */
 bool sim_hanging_done(struct sim_world *world);

@@ -67,6 +67,7 @@
     X(CONF_BEFORE_COMMIT, "a change starts before an own entry is committed")                      \
     X(CONF_KEPT, "a truncated config stays in effect")                                             \
     X(PROMOTE_SLOW, "a learner is promoted however long its round has taken")                      \
+    X(LEARNER_AHEAD, "a learner gets entries before the term's first commit")                      \
     X(REMOVE_BY_OLD_ENTRIES, "a removal counts voters that have stored nothing since the request") \
     X(REMOVED_GIVES_UP, "one that is removed does not stand while that is not committed")          \
     X(SNAPSHOT_DROPS_SUFFIX, "a snapshot that the log covers empties the log")                     \
