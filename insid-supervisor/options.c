@@ -34,7 +34,6 @@ enum {
     OPTION_DIAGNOSE,
     OPTION_RESOLVE,
     OPTION_IF_NEW,
-    OPTION_NO_SKIP,
     OPTION_EXIT
 };
 
@@ -48,7 +47,6 @@ static const struct option options_long[] = {
     {"before", required_argument, NULL, OPTION_BEFORE},
     {"replace-cluster", no_argument, NULL, OPTION_REPLACE},
     {"if-new", no_argument, NULL, OPTION_IF_NEW},
-    {"no-skip", no_argument, NULL, OPTION_NO_SKIP},
     {"exit", no_argument, NULL, OPTION_EXIT},
     {"diagnose", no_argument, NULL, OPTION_DIAGNOSE},
     {"resolve", required_argument, NULL, OPTION_RESOLVE},
@@ -134,9 +132,6 @@ static const char options_help[] =
     "                                          With --exit, only prepare the folder\n"
     "  insid --as NODE --restore ARCHIVE [--before INDEX|TIME] [--exit] [--config FILE]\n"
     "                                          the same with a directory of 'insic archive'\n"
-    "      --no-skip                           with --restore: fail if a restored cluster\n"
-    "                                          exists, which --exit alone takes for success.\n"
-    "                                          Use it everywhere but in an init container\n"
     "      --if-new                            with --restore: only on defaultLeader, and only\n"
     "                                          when all nodes answer and none has data\n"
     "      --replace-cluster                   with --found-anew or --restore: continue even\n"
@@ -248,8 +243,6 @@ static int options_finish(const struct insid_options *options)
         return options_refuse("--replace-cluster requires --restore or --found-anew");
     if (options->only_if_new && (!options->restores || options->replaces_cluster))
         return options_refuse("--if-new requires --restore, without --replace-cluster");
-    if (options->never_skips && (!options->restores || options->only_if_new))
-        return options_refuse("--no-skip requires --restore, without --if-new");
     if (options->exits && !options->restores && !options->rescues)
         return options_refuse("--exit requires --restore or --rescue");
     if (options->restores && strcmp(options->restores, "-") == 0 &&
@@ -371,9 +364,6 @@ int options_parse(struct insid_options *options, int argc, char **argv)
             break;
         case OPTION_IF_NEW:
             options->only_if_new = true;
-            break;
-        case OPTION_NO_SKIP:
-            options->never_skips = true;
             break;
         case OPTION_EXIT:
             options->exits = true;

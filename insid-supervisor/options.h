@@ -34,7 +34,6 @@ struct insid_options {
     bool replaces_cluster;                   /* --replace-cluster */
     bool exits;                              /* --exit */
     bool only_if_new;                        /* --if-new */
-    bool never_skips;                        /* --no-skip */
     bool diagnoses;                          /* --diagnose */
     char *resolves;                          /* --resolve; NULL if not given */
     const char *new_config;                  /* --new-cfg */

@@ -60,7 +60,7 @@ static void restore_set_arguments(struct node *node, const struct insid_options 
     static char prepare[] = "--prepare", restore[] = "--restore", replace[] = "--replace-cluster",
                 if_new[] = "--if-new", exits[] = "--exit", read_only[] = "--read-only",
                 rescue[] = "--rescue", before[] = "--before", input[] = "standard input",
-                archive[] = "--archive", no_skip[] = "--no-skip", insid[PATH_BYTES];
+                archive[] = "--archive", insid[PATH_BYTES];
     char *source = options->rescues ? options->rescues : options->restores;
     char **next = node->founding;
     *next++ = prepare;
@@ -81,8 +81,6 @@ static void restore_set_arguments(struct node *node, const struct insid_options 
         *next++ = replace;
     else if (options->only_if_new)
         *next++ = if_new;
-    if (options->never_skips)
-        *next++ = no_skip;
     if (options->exits)
         *next++ = exits;
     if (node->lock_fd < 0)

@@ -69,10 +69,10 @@ enum proc_fd {
  * as far as the system offers them (base/confine/confine.h).
  *
  * For --restore and --found-anew, insid first runs raft alone with --prepare and waits for it to
- * exit (insid-supervisor/restore.h). It passes on that option, --replace-cluster or --if-new,
- * --no-skip and --exit. It adds --read-only unless it has locked the node's folder. Status 0 lets
- * insid continue. --rescue works in the same way, with --before. If the source is an archive,
- * insid adds --archive <its own path>.
+ * exit (insid-supervisor/restore.h). It passes on that option, --replace-cluster or --if-new, and
+ * --exit. It adds --read-only unless it has locked the node's folder. Status 0 lets insid continue.
+ * --rescue works in the same way, with --before. If the source is an archive, insid adds
+ * --archive <its own path>.
  *
  * --diagnose and --resolve <choice> are passed on in the same way, and insid then ends
  * with raft's status (insid-supervisor/offline.h). */

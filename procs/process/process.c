@@ -82,7 +82,6 @@ static void process_parse(struct process *process, int argc, char **argv)
                  {"archive", .value = &founding->insid},
                  {"replace-cluster", .flag = &founding->replaces_cluster},
                  {"if-new", .flag = &founding->only_if_new},
-                 {"no-skip", .flag = &founding->never_skips},
                  {"exit", .flag = &founding->exits},
                  {"read-only", .flag = &founding->is_read_only},
                  {"diagnose", .flag = &founding->diagnoses},

@@ -11,10 +11,10 @@
 #include "procs/process/process.h"
 
 /* Does what process->founding asks for, with the backup that fd reads. Returns 0 if the node's
- * folder has the restored cluster afterwards, or if --exit finds that it exists elsewhere. An error
- * leaves at most the mark of restore_mark.h. E_EXISTS: the folder has other data, another cluster
- * runs (inquiry.h), or --no-skip forbids a skip. E_TRUNCATED, E_CORRUPT, E_VERSION (a later release
- * made the backup), E_STORAGE_FULL, E_IO. Logged. */
+ * folder has exactly the backup's data afterwards, or if --if-new finds a cluster elsewhere. An
+ * error leaves at most the mark of restore_mark.h. E_EXISTS: the folder has other data, or another
+ * cluster runs (inquiry.h). E_TRUNCATED, E_CORRUPT, E_VERSION (a later release made the backup),
+ * E_STORAGE_FULL, E_IO. Logged. */
 int recovery_from_backup(struct process *process, int fd);
 
 #endif

@@ -177,11 +177,16 @@ int marks_read(struct marks *out, const struct node_paths *paths)
     return error != 0 ? marks_explain(out, MARK_REPLACED, error) : 0;
 }
 
-bool marks_prove_missing_log(const struct node_paths *paths)
+bool marks_prove_log(const struct node_paths *paths)
 {
     char twin[PATH_JOIN_BYTES];
     path_join(twin, paths->data, WAL_END_RECORD_TWIN);
-    return !path_has_data(paths->log) && (path_find(paths->log_end) == 0 || path_find(twin) == 0);
+    return path_find(paths->log_end) == 0 || path_find(twin) == 0;
+}
+
+bool marks_prove_missing_log(const struct node_paths *paths)
+{
+    return !path_has_data(paths->log) && marks_prove_log(paths);
 }
 
 bool finding_is_from_peer(enum finding finding)

@@ -74,7 +74,9 @@ int marks_find(const struct node_paths *paths, enum mark mark, struct buf *conte
 int marks_write(const struct node_paths *paths, enum mark mark, struct slice content);
 int marks_remove(const struct node_paths *paths, enum mark mark);
 const char *marks_path(char out[PATH_JOIN_BYTES], const struct node_paths *paths, enum mark mark);
-/* Whether log/ is empty or missing, although a record of its end proves that there was a log. */
+/* Whether a record of the log's end proves that the node has run with a log. */
+bool marks_prove_log(const struct node_paths *paths);
+/* Whether log/ is empty or missing in spite of that. */
 bool marks_prove_missing_log(const struct node_paths *paths);
 
 bool finding_is_from_peer(enum finding finding);

@@ -100,7 +100,7 @@ def test_a_cluster_is_replaced_on_request_and_that_can_be_undone(three):
 
 
 @pytest.mark.long
-def test_an_init_container_may_run_at_every_start(make_three):
+def test_an_init_container_needs_if_new_to_run_at_every_start(make_three):
     three = make_three(raft=FAST)
     three.allow(*REPLACEMENT)
     first, second, third = three.nodes
@@ -118,12 +118,14 @@ def test_an_init_container_may_run_at_every_start(make_three):
     for node in (first, second):  # the one that restored the cluster, and one that joined it
         assert node.stop() == 0
         before = files(node)
-        assert b"holds the restored cluster already" in restore(node, backup)
+        run = run_insid(node, "--restore", "-", "--exit", stdin=backup)
+        assert run.returncode == 1 and b"in an init container, add --if-new" in run.stderr
+        assert b"event=restore_skipped" in restore(node, backup, "--if-new")
         assert files(node) == before
         node.start()
     first.kill()
     wipe(first)
-    assert b"a restored cluster runs on the other nodes" in restore(first, backup)
+    assert b"event=restore_skipped" in restore(first, backup, "--if-new")
     assert not files(first)
 
     third.kill()
@@ -135,7 +137,7 @@ def test_an_init_container_may_run_at_every_start(make_three):
     assert read(first) == "new"
 
 
-def test_a_second_restore_with_no_skip_fails_until_the_first_is_stopped(make_three):
+def test_a_second_restore_fails_until_the_first_is_stopped(make_three):
     three = make_three(raft=FAST)
     three.allow(*REPLACEMENT)
     first, *rest = three.nodes
@@ -148,27 +150,28 @@ def test_a_second_restore_with_no_skip_fails_until_the_first_is_stopped(make_thr
         wipe(node)
     for node in rest:
         node.start(wait=False)
-    restore(first, late, "--no-skip")
+    restore(first, late)
 
     def refusal(backup, *options):
         before = files(first)
-        run = run_insid(first, "--restore", "-", "--exit", "--no-skip", *options, stdin=backup)
+        run = run_insid(first, "--restore", "-", "--exit", *options, stdin=backup)
         assert run.returncode == 1 and b"restore_skipped" not in run.stderr, run.stderr
         assert files(first) == before
         return run.stderr
 
-    assert b"--resolve start-empty, and repeat" in refusal(late)
+    assert b"event=restore_skipped" in restore(first, late)
+    assert b"--resolve start-empty, and repeat" in refusal(early)
     first.start()
     three.wait_voters()
     assert first.stop() == 0
+    assert b"--resolve start-empty, and repeat" in refusal(late)
     wipe(first)
     three.wait_leader(rest)
     for options in [], ["--replace-cluster"]:
         assert b"stop all nodes, and repeat" in refusal(early, *options)
-    assert b"event=restore_skipped" in restore(first, early)
     for node in rest:
         node.kill()
-    restore(first, early, "--no-skip")
+    restore(first, early)
     assert read(first.start()) == "early"
 
 

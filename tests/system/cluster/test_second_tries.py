@@ -89,7 +89,7 @@ class Restoring:
         cluster.allow("restore_unfinished", "event=(resolve_unfinished|rebuild_ordered)")
         for goal in {goal.kind: goal for goal in goals}.values():
             self.reset()
-            interrupter.measure(goal.kind, self.restore(goal, "--no-skip"))
+            interrupter.measure(goal.kind, self.restore(goal))
         with interrupter.pausing(None) as environment:
             self.first.start(environment=environment)
             interrupter.counts["start"] = interrupter.count()
@@ -97,8 +97,8 @@ class Restoring:
         self.stop_all()
         interrupter.measure("empty", self.empty)
 
-    def restore(self, goal, flag):
-        return command(self.first, "--restore", *goal.source, flag, "--exit")
+    def restore(self, goal, *flags):
+        return command(self.first, "--restore", *goal.source, *flags, "--exit")
 
     def stop_all(self):
         for node in self.cluster.nodes:
@@ -164,14 +164,14 @@ class Restoring:
             assert run_insid(node, "--resolve", "start-empty").returncode == 0
             node.start(wait=False)
 
-    def finish(self, goal, flag):
+    def finish(self, goal, flags):
         """Does what the errors say."""
-        ended = repeat(self.interrupter, self.restore(goal, flag))
+        ended = repeat(self.interrupter, self.restore(goal, *flags))
         if ended.status != 0:
             assert ended.status == 1
             assert re.search("stop all nodes|add --replace-cluster|see 'All lost", ended.text)
             self.begin_again()
-            ended = repeat(self.interrupter, self.restore(goal, flag))
+            ended = repeat(self.interrupter, self.restore(goal, *flags))
         assert ended.status == 0
 
     def kill_first_start(self, goal):
@@ -189,12 +189,12 @@ class Restoring:
     def round(self):
         """An init container repeats its command. A person may choose another point each time."""
         self.reset()
-        flag = self.chance.choice(["--if-new", "--no-skip", "--no-skip"])
-        goals = self.goals if flag == "--no-skip" else [self.chance.choice(self.goals)]
+        flags = self.chance.choice([["--if-new"], [], []])
+        goals = [self.chance.choice(self.goals)] if flags else self.goals
         tried, has_begun = [], False
         for _ in range(self.chance.randint(1, 3)):
             tried.append(goal := self.chance.choice(goals))
-            ended = self.interrupter.interrupt(goal.kind, self.restore(goal, flag))
+            ended = self.interrupter.interrupt(goal.kind, self.restore(goal, *flags))
             if ended.status == 0:
                 tried = [goal]
             has_begun = has_begun or self.has_begun(ended)
@@ -203,7 +203,7 @@ class Restoring:
                 assert self.first.stop() == 0
                 break
         goal = self.chance.choice(goals)
-        self.finish(goal, flag)
+        self.finish(goal, flags)
         self.kill_first_start(goal)
         assert self.boot([goal], None)
 

@@ -79,7 +79,8 @@ def test_the_end_is_restored_once_and_needs_a_new_archive(past, copy, target):
     again = run(target, "--restore", copy.folder)
     assert "restore_skipped" in again
     assert "archive_replaying" not in again
-    assert "not empty" in run(target, "--restore", copy.folder, "--before", past.mistake, status=1)
+    refused = run(target, "--restore", copy.folder, "--before", past.mistake, status=1)
+    assert "holds a restored cluster already" in refused
     assert keys(past, target) == ["later"]
     assert "new directory" in Archive(target, copy.folder).catch_up(status=1)
 

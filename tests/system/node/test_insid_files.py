@@ -77,8 +77,6 @@ def test_a_node_runs_and_reloads_with_a_configuration_from_a_pipe(make_cluster, 
         ["--if-new"],
         ["--restore", "-", "--if-new", "--replace-cluster"],
         ["--found", "--replace-cluster"],
-        ["--restore", "-", "--if-new", "--no-skip"],
-        ["--no-skip"],
         ["--restore", "-", "--config", "-"],
     ],
 )
