@@ -160,10 +160,10 @@ void config_file_adopt(struct config_file *file, struct config_file *fresh)
     config_file_fini(fresh);
 }
 
-int config_file_load_certificates(struct config_file *file, certificates_report_fn *report,
-                                  void *arg)
+int config_file_load_certificates(struct config_file *file, const struct config *used,
+                                  certificates_report_fn *report, void *arg)
 {
-    int error = certificates_load(&file->config, &file->certificates, report, arg);
+    int error = certificates_load(&file->config, used, &file->certificates, report, arg);
     if (error == 0)
         config_file_print(file);
     return error;

@@ -43,9 +43,9 @@ void config_file_to_stderr(const char *message, void *arg);
 
 /* Loads and checks the certificates and keys, and adds them to the text for workers. So a worker
  * that restarts later uses what was checked, whatever has happened to the files. Returns E_INVALID
- * after reporting the errors. */
-int config_file_load_certificates(struct config_file *file, certificates_report_fn *report,
-                                  void *arg);
+ * after reporting the errors. used: as for certificates_load. */
+int config_file_load_certificates(struct config_file *file, const struct config *used,
+                                  certificates_report_fn *report, void *arg);
 
 /* Logs the notes of the configuration. */
 void config_file_log_notes(const struct config_file *file);

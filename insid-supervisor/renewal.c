@@ -113,7 +113,7 @@ static void renewal_try(struct renewal_attempt *attempt, struct config_file *fil
         config_file_fini(&fresh);
         return;
     }
-    CHECK(config_file_load_certificates(&fresh, renewal_on_warning, NULL) == 0);
+    CHECK(config_file_load_certificates(&fresh, nullptr, renewal_on_warning, NULL) == 0);
     config_file_adopt(file, &fresh);
     LOG_INFO("certificates_reloaded");
 }

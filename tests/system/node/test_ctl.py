@@ -238,21 +238,33 @@ def test_a_reload_is_answered_when_it_is_done_or_refused(cluster, node):
     cluster.allow("event=config_reload_refused")
 
 
-def test_a_reload_warns_of_a_doubtful_certificate_and_still_succeeds(make_cluster, tmp_path):
+def test_a_reload_never_trades_a_valid_certificate_for_a_doubtful_one(make_cluster, tmp_path):
     authority = Authority(str(tmp_path / "ca"))
-    cluster = make_cluster(1, tls=authority.sign()).start()
-    assert ctl(cluster, "reload").stderr == ""
+    valid, expired = authority.sign(), authority.sign("old", days=-1)
     strange = Authority(str(tmp_path / "other"), "another CA").sign()
-    for files, warning in (
-        (authority.sign("old", days=-1), "tls.cert has expired"),
+    cluster = make_cluster(1, tls=valid).start()
+    cluster.allow("event=config_(reload_)?refused")
+    for files, reason in (
+        (expired, "tls.cert has expired"),
         (strange | {"ca": authority.path("ca.crt")}, "tls.ca did not sign tls.cert"),
+        (valid | {"peers": expired}, "tls.peers.cert has expired"),
     ):
         cluster.rewrite(tls=files)
         run = ctl(cluster, "reload")
-        assert (run.returncode, run.stdout) == (0, "configuration reloaded\n")
-        assert re.fullmatch(f"insid: warning: {warning} .*\n", run.stderr)
+        assert run.returncode == 1 and reason in run.stderr and "warning" not in run.stderr
+    assert cluster.nodes[0].log.lacks("config_reloaded")
     cluster.rewrite(tls=strange)
     assert ctl(cluster, "reload").stderr == ""
+
+
+def test_a_reload_takes_any_certificate_in_place_of_a_doubtful_one(make_cluster, tmp_path):
+    authority = Authority(str(tmp_path / "ca"))
+    valid, expired = authority.sign(), authority.sign("old", days=-1)
+    cluster = make_cluster(1, tls=valid | {"peers": expired}).start()
+    cluster.rewrite(tls=valid | {"peers": authority.sign("other", days=-1)})
+    run = ctl(cluster, "reload")
+    assert (run.returncode, run.stdout) == (0, "configuration reloaded\n")
+    assert re.fullmatch("insid: warning: tls.peers.cert has expired .*\n", run.stderr)
 
 
 def test_a_certificate_that_expires_soon_is_told_until_it_is_renewed(make_cluster, tmp_path):

@@ -109,7 +109,7 @@ static void start(const char *tls)
     const struct config_reading reading = {.role = CONFIG_FOR_NODE};
     configure(tls);
     cr_assert_eq(config_file_read(&file, "cluster.yaml", &reading, config_file_to_stderr, NULL), 0);
-    cr_assert_eq(config_file_load_certificates(&file, ignore, NULL), 0);
+    cr_assert_eq(config_file_load_certificates(&file, nullptr, ignore, NULL), 0);
 }
 
 /* Returns whether the node loads anything, however long it waits. */
