@@ -235,3 +235,14 @@ int restore_prepare(const struct config_file *file, const struct insid_options *
     return options->replaces_cluster ? restore_run_locked(&node, file, options, workers)
                                      : restore_run_raft(&node, file, options, workers);
 }
+
+int restore_keep_maps(const struct node *node, const struct config_file *file, const char *workers)
+{
+    static char prepare[] = "--prepare", keep_maps[] = "--keep-maps";
+    if (path_has_data(node->paths.log) || !path_has_data(node->paths.data))
+        return 0;
+    struct node alone = *node;
+    alone.founding[0] = prepare;
+    alone.founding[1] = keep_maps;
+    return node_prepare_folder(node) == 0 && child_run_raft(&alone, file, workers) == 0 ? 0 : E_IO;
+}

@@ -72,7 +72,7 @@ enum proc_fd {
  * exit (insid-supervisor/restore.h). It passes on that option, --replace-cluster or --if-new, and
  * --exit. It adds --read-only unless it has locked the node's folder. Status 0 lets insid continue.
  * --rescue works in the same way, with --before. If the source is an archive, insid adds
- * --archive <its own path>.
+ * --archive <its own path>. Before a start without a log, the only other argument is --keep-maps.
  *
  * --diagnose and --resolve <choice> are passed on in the same way, and insid then ends
  * with raft's status (insid-supervisor/offline.h). */

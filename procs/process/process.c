@@ -84,6 +84,7 @@ static void process_parse(struct process *process, int argc, char **argv)
                  {"if-new", .flag = &founding->only_if_new},
                  {"exit", .flag = &founding->exits},
                  {"read-only", .flag = &founding->is_read_only},
+                 {"keep-maps", .flag = &founding->keeps_maps},
                  {"diagnose", .flag = &founding->diagnoses},
                  {"resolve", .value = &founding->choice},
                  {"landlock", .value = &landlock},

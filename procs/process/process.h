@@ -41,7 +41,7 @@ struct process_founding { /* raft before the node starts: see the arguments in b
     bool has_archive;  /* `backup` or `rescue` names an archive */
     const char *insid; /* the program that replays that archive */
     bool replaces_cluster, only_if_new, exits, is_read_only;
-    bool diagnoses;
+    bool keeps_maps, diagnoses;
     const char *choice; /* --resolve; NULL: none */
 };
 

@@ -56,13 +56,10 @@ static int replica_make_folder(const struct node_paths *paths)
     process_exit(process, PROC_EXIT_STOP_NODE);
 }
 
-/* In a new cluster the workers would discard their maps, which may be the last copy (I12). */
+/* An empty cluster would hide the loss. */
 [[noreturn]] static void replica_refuse_missing_log(struct process *process)
 {
-    LOG_ERROR("log_refused",
-              LOG_STR("reason", "the log is missing, and no other node has the data; put it back, "
-                                "or mount its volume"),
-              LOG_STR("folder", process->paths.log), LOG_STR("help", PROC_DIAGNOSE_HELP));
+    marks_report_missing_log(&process->paths);
     process_exit(process, PROC_EXIT_STOP_NODE);
 }
 

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/amount.h"
@@ -198,13 +199,13 @@ static int aside_carry_out(const struct aside *aside, enum choice choice, uint64
 }
 
 /* Some tools take a colon in a path for the end of a host's name. */
-static void aside_name_place(char out[ASIDE_NAME_BYTES], enum choice choice)
+static void aside_name_place(char out[ASIDE_NAME_BYTES], const char *what)
 {
     char time[CLOCK_RFC3339_BYTES];
     clock_format_rfc3339(clock_wall_ms(), time);
     for (char *colon; (colon = strchr(time, ':'));)
         *colon = '-';
-    snprintf(out, ASIDE_NAME_BYTES, "%s-%s", time, situation_choice_name(choice));
+    snprintf(out, ASIDE_NAME_BYTES, "%s-%s", time, what);
 }
 
 int aside_move(const struct node_paths *paths, enum choice choice, uint64_t raft_id,
@@ -213,10 +214,41 @@ int aside_move(const struct node_paths *paths, enum choice choice, uint64_t raft
     struct aside aside = {.paths = paths, .report = report};
     char path[PATH_JOIN_BYTES];
     aside_name_pending(aside.pending, choice);
-    aside_name_place(aside.place, choice);
+    aside_name_place(aside.place, situation_choice_name(choice));
     int error = aside_make_folder(path, paths->data, aside.pending);
     FAILPOINT("resolve_begun");
     error = error != 0 ? error : aside_carry_out(&aside, choice, raft_id);
     error = error != 0 ? error : aside_visit(&aside, paths->data, aside_finish_inner);
     return error != 0 ? error : aside_finish(&aside, paths->data);
+}
+
+static bool aside_has_content(const char *path)
+{
+    struct stat info;
+    if (lstat(path, &info) != 0)
+        return errno != ENOENT;
+    return !S_ISDIR(info.st_mode) || path_has_data(path);
+}
+
+/* After a crash in between, the next call moves the rest to another folder. */
+int aside_move_maps(const struct node_paths *paths)
+{
+    static const char *const names[] = {"values",         "volatile",         "events",
+                                        "values.damaged", "volatile.damaged", "events.damaged"};
+    char place[ASIDE_NAME_BYTES], parent[PATH_JOIN_BYTES], path[PATH_JOIN_BYTES];
+    char into[PATH_JOIN_BYTES] = "";
+    aside_name_place(place, "maps");
+    for (unsigned i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        if (!aside_has_content(path_join(path, paths->data, names[i])))
+            continue;
+        if (!into[0] && (aside_make_folder(parent, paths->data, PATH_ASIDE) != 0 ||
+                         aside_make_folder(into, parent, place) != 0))
+            return E_IO;
+        if (aside_rename(paths->data, names[i], into, names[i]) != 0)
+            return aside_failed(path);
+    }
+    if (into[0])
+        LOG_WARN("maps_set_aside", LOG_STR("folder", into),
+                 LOG_STR("reason", "the log is missing, so they may be the last copy of the data"));
+    return 0;
 }

@@ -77,9 +77,9 @@ static const struct diagnosis_text {
                                  "A node stays out"},
     [SITUATION_ONLY_MAPS] = {"maps without a log",
                              "The log and the snapshots are missing. Check that their volume is "
-                             "mounted. The maps may be the last copy of the data, and the node "
-                             "discards them when it becomes a member of a cluster. It founds none "
-                             "while log-end proves that it had a log. start-empty keeps them.",
+                             "mounted. The maps may be the last copy of the data, so the node "
+                             "moves them to aside/ before it joins a cluster. It founds none "
+                             "while log-end proves that it had a log. start-empty keeps them too.",
                              "Damaged data"},
     [SITUATION_UNWRITABLE] = {"files cannot be written",
                               "The data is in order. Correct the owner of the files, or check why "

@@ -240,8 +240,7 @@ static void inspection_read_marks(struct inspection *out, const struct process *
     struct marks marks;
     if (marks_read(&marks, paths) != 0 || marks.finding == FINDING_UNREADABLE)
         facts->log = SITUATION_LOG_UNREADABLE;
-    facts->has_new_log = marks.has[MARK_DISCARD] || marks.has[MARK_RECOVERED] ||
-                         (marks.has[MARK_SET_ASIDE] && !path_has_data(paths->log));
+    facts->has_new_log = marks_have_new_log(&marks, paths);
     facts->is_sealed = marks.has[MARK_SEALED];
     facts->is_halted = marks.has[MARK_HALTED];
     facts->is_lost = marks.has[MARK_LOST] || marks.has[MARK_COPY];

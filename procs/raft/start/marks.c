@@ -189,6 +189,20 @@ bool marks_prove_missing_log(const struct node_paths *paths)
     return !path_has_data(paths->log) && marks_prove_log(paths);
 }
 
+void marks_report_missing_log(const struct node_paths *paths)
+{
+    LOG_ERROR("log_refused",
+              LOG_STR("reason", "the log is missing, and no other node has the data; put it back, "
+                                "or mount its volume"),
+              LOG_STR("folder", paths->log), LOG_STR("help", PROC_DIAGNOSE_HELP));
+}
+
+bool marks_have_new_log(const struct marks *marks, const struct node_paths *paths)
+{
+    return marks->has[MARK_DISCARD] || marks->has[MARK_RECOVERED] ||
+           (marks->has[MARK_SET_ASIDE] && !path_has_data(paths->log));
+}
+
 bool finding_is_from_peer(enum finding finding)
 {
     return finding >= FINDING_FORGOTTEN;

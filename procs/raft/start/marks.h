@@ -78,6 +78,10 @@ const char *marks_path(char out[PATH_JOIN_BYTES], const struct node_paths *paths
 bool marks_prove_log(const struct node_paths *paths);
 /* Whether log/ is empty or missing in spite of that. */
 bool marks_prove_missing_log(const struct node_paths *paths);
+/* Logs that the node stops for this reason. */
+void marks_report_missing_log(const struct node_paths *paths);
+/* Whether a discard, a rejoin or a recovery has one step left, which the next start takes. */
+bool marks_have_new_log(const struct marks *marks, const struct node_paths *paths);
 
 bool finding_is_from_peer(enum finding finding);
 bool finding_is_outdated(enum finding finding);

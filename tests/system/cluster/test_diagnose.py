@@ -275,6 +275,22 @@ def test_a_single_node_without_its_log_keeps_its_maps(stopped, record):
     assert kept(stopped.start()) == []
 
 
+def maps_aside(node):
+    return sorted(Path(node.data, "aside").glob("*-maps"))
+
+
+@pytest.mark.gate
+def test_maps_without_any_trace_of_a_log_are_set_aside(stopped):
+    lose_log(stopped)
+    for record in "log-end", "end-of-log":
+        Path(stopped.data, record).unlink()
+    assert kept(stopped.start()) == []
+    folder = Path(stopped.log.wait_for("maps_set_aside").fields["folder"])
+    stopped.kill()
+    assert stopped.start().stop() == 0
+    assert maps_aside(stopped) == [folder] and has_value(folder)
+
+
 def test_nodes_without_their_logs_join_a_cluster_but_found_none(three):
     first, *others = three.nodes
     with closing(first.root()) as client:
@@ -296,7 +312,8 @@ def test_nodes_without_their_logs_join_a_cluster_but_found_none(three):
         assert diagnose(first) == (1, "maps without a log", {"start-empty"})
     for node in others:
         assert node.stop() == 0
-    assert all(has_value(node.data) for node in three.nodes)
+    assert all(has_value(maps_aside(node)[-1]) for node in three.nodes)
+    assert [len(maps_aside(node)) for node in three.nodes] == [2, 1, 1]
 
 
 def test_an_empty_founder_waits_for_a_node_that_has_only_its_maps(three):
@@ -315,8 +332,9 @@ def test_an_empty_founder_waits_for_a_node_that_has_only_its_maps(three):
     until(lambda: first.log.find("founding_disputed", position) or last.is_ready(), "a verdict")
     assert not last.is_ready()
     assert last.stop() == 0
-    assert has_value(resolve(last, "start-empty"))
+    resolve(last, "start-empty")
     assert kept(last.start()) == []
+    assert has_value(*maps_aside(last))
 
 
 @pytest.mark.root
