@@ -457,26 +457,13 @@ static int parse_utf16(struct config *config, bool big, bool marked)
     return config_parse(config, slice_of(bytes, len), "f.yaml", collect, NULL);
 }
 
-Test(config_read, utf16_beyond_ascii_is_converted_unless_it_is_broken)
-{
-    static const char good[] = "\0a\0\xe9\x20\xac\xd8\x3d\xde\x00";
-    static const char *const broken[] = {"\0a\xd8\x3d\0b", "\0a\xde\x00\xde\x00", "\0a\0b\xd8\x3d"};
-    char *own;
-    config_decode(slice_of(good, sizeof(good) - 1), &own);
-    cr_expect_str_eq(own, "a\u00e9\u20ac\U0001f600");
-    free(own);
-    for (size_t i = 0; i < 3; i++)
-        for (size_t len = 5; len <= 6; len++) {
-            cr_expect_eq(config_decode(slice_of(broken[i], len), &own).data, broken[i]);
-            free(own);
-        }
-}
-
-Test(config_read, utf16_is_read)
+Test(config_read, utf16_is_read_if_it_has_a_mark)
 {
     struct config config;
-    for (unsigned i = 0; i < 4; i++) {
-        cr_assert_eq(parse_utf16(&config, i & 1, i & 2), 0, "%s", reported);
+    for (unsigned is_big = 0; is_big < 2; is_big++) {
+        cr_assert_eq(parse_utf16(&config, is_big, false), E_INVALID);
+        cr_expect_not_null(strstr(reported, "save the file as UTF-8"), "%s", reported);
+        cr_assert_eq(parse_utf16(&config, is_big, true), 0, "%s", reported);
         cr_expect_str_eq(config.data_dir, "d");
         config_fini(&config);
     }
