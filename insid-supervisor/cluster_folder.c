@@ -79,7 +79,7 @@ void cluster_folder_add_host(struct staging *staging, const struct cluster_folde
     staging_add(staging, host->text, CLUSTER_FOLDER_CA, common->ca, CLUSTER_FOLDER_PUBLIC);
     staging_add(staging, host->text, CLUSTER_FOLDER_CERT, certificate, CLUSTER_FOLDER_PUBLIC);
     staging_add(staging, host->text, CLUSTER_FOLDER_KEY, key_text, CLUSTER_FOLDER_PRIVATE);
-    staging_add(staging, host->text, CLUSTER_FOLDER_NODE, node, CLUSTER_FOLDER_PUBLIC);
+    staging_add(staging, host->text, CLUSTER_FOLDER_NODE, node, CLUSTER_FOLDER_PRIVATE);
     free(key_text);
     free(certificate);
     EVP_PKEY_free(key);

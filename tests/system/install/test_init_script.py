@@ -29,6 +29,8 @@ class Script:
             "RUN_AS": "root",
             "DAEMON": binaries.INSID,
             "DEFAULTS": cluster.scratch.file("defaults"),
+            "NODE_FILE": cluster.scratch.file("node.env"),
+            "SETUP": os.path.join(binaries.SOURCE, "packaging/setup.sh"),
         }
         os.makedirs(self.places["DATA"])
         self.write()
@@ -114,6 +116,15 @@ def test_the_first_node_of_three_has_started_while_it_waits_for_the_others(scrip
     script.write(NODE="node0")
     assert script.call("start") == 0
     assert "still starting" not in capfd.readouterr().out
+
+
+@pytest.mark.gate
+def test_no_node_starts_while_its_name_is_in_doubt(script, tmp_path, capfd):
+    (tmp_path / "node.env").write_text("export NODE=node1\n")
+    script.write(NODE_FILE=tmp_path / "node.env")
+    assert script.call("start") == NOT_CONFIGURED
+    assert f"{tmp_path}/node.env: write a plain line" in capfd.readouterr().err
+    assert not os.path.exists(script.pid_file)
 
 
 @pytest.mark.gate

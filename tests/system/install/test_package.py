@@ -254,7 +254,7 @@ def test_an_upgrade_closes_the_files_of_insi_and_warns_of_those_of_others(prepar
     prepared.run("install -m 644 /etc/insi/server.key /srv && ln -sf /srv/server.key /etc/insi")
     printed = prepared.run("dpkg -i new.deb && pgrep -x insid")
     assert "warning: /etc/insi/server.key is open to all users" in printed
-    assert open_to_others(prepared) == {"ca.crt", "server.crt", "node.env", "server.key"}
+    assert open_to_others(prepared) == {"ca.crt", "server.crt", "server.key"}
     assert prepared.run("stat -c '%U %a' /srv/server.key") == "root 644\n"
 
 
@@ -264,32 +264,20 @@ def test_an_upgrade_closes_a_secret_that_root_has_copied_and_takes_no_other_file
     prepared.run(f"install -m 644 prod/db1/cluster.yaml {CONFIG}")
     prepared.run("install -m 640 -g nogroup /etc/hosts /etc/insi/token")
     assert "was not started" not in prepared.run("dpkg -i new.deb && pgrep -x insid")
-    assert open_to_others(prepared) == {"ca.crt", "server.crt", "node.env", "token"}
+    assert open_to_others(prepared) == {"ca.crt", "server.crt", "token"}
 
 
 @pytest.mark.timeout(600)
-def test_a_configuration_without_secrets_stays_public(prepared):
-    prepared.run("mv prod/db1 /etc/insi && /opt/insi/bin/insid --new-secrets /etc/insi")
-    text = prepared.read(CONFIG)
-    text = re.sub("instanceSecret: .*", "instanceSecretFile: /etc/insi/instance-secret", text)
-    prepared.write(CONFIG, re.sub("rootPrefix: .*", 'rootPrefix: "${HOME}"', text))
-    prepared.run("chmod a+r /etc/insi/* && dpkg -i insi_*.deb")
-    assert open_to_others(prepared) == {"ca.crt", "server.crt", "node.env", "cluster.yaml"}
-
-
-@pytest.mark.timeout(600)
-def test_the_init_script_reads_node_env_as_systemd_does_but_keeps_a_node_that_has_run(prepared):
+def test_a_line_that_systemd_would_misread_stops_the_installation_and_the_start(prepared):
     prepared.run("mv prod/db1 /etc/insi && echo 'NODE=node1 # db1' >/etc/insi/node.env")
-    assert "reads NODE as 'node1 # db1'" in prepared.run("dpkg -i insi_*.deb")
-    assert "has no node 'node1 # db1'" in prepared.try_run("service insi start").stderr
+    for command in "dpkg -i insi_*.deb", "/usr/libexec/insi/setup":
+        refused = prepared.try_run(command)
+        assert refused.returncode != 0 and "/etc/insi/node.env: write a plain" in refused.stderr
     prepared.write("/etc/insi/node.env", ' NODE = "node1"\r\n')
+    assert "node1 was not started" in prepared.run("dpkg --configure insi")
     assert prepared.run("service insi start 2>/dev/null && ls /var/lib/insi") == "node1\n"
 
-    for text in "NODE=node1;\n", "NODE=node1\n NODE=node2\n":  # node1 for release 1.2.0
-        prepared.write("/etc/insi/node.env", text)
-        assert "node1 has run here" in prepared.run("service insi restart")
-
-    # Its shell runs the other file.
+    # The init script runs the other file.
     prepared.write("/etc/default/insi", "export NODE=node2 # db2\n")
     for command in "service insi start", "/usr/libexec/insi/setup --prepared":
         assert "node2 belongs on db2" in prepared.try_run(command).stderr

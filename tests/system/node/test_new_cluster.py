@@ -116,7 +116,7 @@ def test_each_machine_gets_files_that_need_no_editing():
     assert "nothing can monitor" in create(HOSTS, "--names", "lb.example.org,10.0.0.2")
     assert_whole(HOSTS)
     for name in files():
-        is_secret = name.endswith((".key", "cluster.yaml"))
+        is_secret = name.endswith((".key", "cluster.yaml", "node.env"))
         assert Path("prod", name).stat().st_mode & 0o777 == (0o600 if is_secret else 0o644)
     keys = [text for name, text in files().items() if name.endswith(".key")]
     assert len(set(keys)) == 4
@@ -336,7 +336,7 @@ def test_a_further_host_gets_both_cas_of_a_replacement_and_all_secrets_stay_priv
     renew("--hosts", "db2")
     assert files()["db2/ca.crt"] == both
     for name in files():
-        is_secret = name.endswith((".key", "cluster.yaml"))
+        is_secret = name.endswith((".key", "cluster.yaml", "node.env"))
         assert Path("prod", name).stat().st_mode & 0o777 == (0o600 if is_secret else 0o644)
 
 
