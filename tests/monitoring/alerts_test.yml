@@ -42,6 +42,7 @@ tests:
       - {series: 'insi_cache_unevictable_bytes{instance="a"}', values: "50x30"}
       - {series: 'insi_cache_unevictable_bytes{instance="b"}', values: "51x30"}
       - {series: 'insi_cache_used_bytes{instance="b"}', values: "95x30"}
+      - {series: 'insi_cache_spare_bytes{instance="b"}', values: "0x30"}
       - {series: 'insi_cache_limit_bytes{instance="b"}', values: "100x30"}
       - {series: 'insi_queue_dead_items_total{job="insi",instance="a"}', values: "0+1x30"}
       - {series: 'insi_shared_refusals_total{instance="a",bound="writes"}', values: "7x30"}
