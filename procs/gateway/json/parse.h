@@ -63,9 +63,8 @@ struct json_parser {
     const char *wrong; /* the first error; NULL: none */
     uint8_t expected;  /* the tokens that may come next (parse.c) */
     bool is_name;      /* the current string is a member name */
-    bool is_too_much;
-    unsigned depth;   /* brackets that are open */
-    uint64_t objects; /* one bit per open bracket, set for an object; innermost lowest */
+    unsigned depth;    /* brackets that are open */
+    uint64_t objects;  /* one bit per open bracket, set for an object; innermost lowest */
     uint32_t open[LIMIT_JSON_DEPTH]; /* their values */
     unsigned marks;                  /* brackets, commas and colons so far */
     unsigned most_marks;             /* JSON_VALUES_MAX, unless the caller raises it */

@@ -202,6 +202,9 @@ Test(json_parse, depth_is_bounded_before_anything_is_parsed)
         char *arrays = nested("[", "]", depths[i]), *objects = nested("{\"b\":", "}", depths[i]);
         cr_expect_eq(parse(slice_text(arrays)), JSON_MALFORMED);
         cr_expect_eq(parse(slice_text(objects)), JSON_MALFORMED);
+        char reason[JSON_REASON_BYTES];
+        json_reason(&body, reason);
+        cr_expect_str_eq(reason, "the body is nested more than 32 levels deep");
         free(arrays);
         free(objects);
     }
@@ -224,6 +227,10 @@ Test(json_parse, the_number_of_values_is_bounded)
         at = stpcpy(at, "1,");
     stpcpy(at, "1]}");
     cr_expect_eq(parse(slice_text(text)), JSON_TOO_MANY_VALUES);
+    char reason[JSON_REASON_BYTES];
+    json_reason(&body, reason);
+    cr_expect(strstr(reason, "has more than 16384 JSON values") && strstr(reason, "1000 items"),
+              "%s", reason);
     free(text);
 }
 
