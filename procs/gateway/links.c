@@ -503,7 +503,8 @@ static void links_open_reads(struct links *links, enum proc worker, enum map_kin
                                    .await = links_send_await,
                                    .report_damage = links_send_damage,
                                    .arg = &links->workers[PROC_WORKER_SLOT(worker)],
-                                   .timers = shared->timers};
+                                   .timers = shared->timers,
+                                   .hang_ms = &shared->process->config.limits.request_timeout_ms};
     shared->reads[PROC_WORKER_SLOT(worker)] =
         reads_new(shared->board, path_of_map(paths, worker, false),
                   path_of_map(paths, worker, true), kind, worker, &wire);

@@ -91,7 +91,7 @@ static bool replica_open_log(struct replica *replica, struct wal_state *state)
     if (replica->marks.loss == FINDING_DAMAGE || replica->marks.loss == FINDING_FORGOTTEN)
         (void)unlink(paths->log_end);
     rejoin_if_recorded(replica->process, &replica->marks, replica->board);
-    int error = opening_log(replica->process, &replica->wal, state, &damage);
+    int error = opening_log(replica->process, replica->board, &replica->wal, state, &damage);
     if (error == 0)
         return damage == OPENING_REPAIRED;
     if (damage == OPENING_DAMAGED)

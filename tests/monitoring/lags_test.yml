@@ -1,4 +1,5 @@
-# As alerts_test.yml, for members that lack few entries. Only a leader reports a peer's lag.
+# As alerts_test.yml, for members that lack few entries, and for leaders that commit none. Only a
+# leader reports a peer's lag.
 rule_files: [../../monitoring/alerts.yml]
 evaluation_interval: 1m
 
@@ -60,5 +61,49 @@ tests:
       - {series: 'insi_peer_lag_entries{instance="restart",peer="p"}', values: "0x5 501x3 0x10"}
       - {series: 'insi_raft_commit_index{instance="elected"}', values: "500x4 501x15"}
       - {series: 'insi_peer_lag_entries{instance="elected",peer="p"}', values: "_x5 501x2 0x12"}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 20m}
+
+  # From minute 3 to minute 10, leader a commits nothing. Its clients give up after one write, and
+  # those of leader b keep trying. Node c only follows, with a disk that hangs.
+  - interval: 1m
+    input_series:
+      - {series: 'insi_raft_is_leader{instance="a"}', values: "1x15"}
+      - {series: 'insi_raft_last_index{instance="a"}', values: "500x2 501x12"}
+      - {series: 'insi_raft_commit_index{instance="a"}', values: "500x9 501x5"}
+      - {series: 'insi_raft_is_leader{instance="b"}', values: "1x15"}
+      - {series: 'insi_raft_last_index{instance="b"}', values: "0+100x15"}
+      - {series: 'insi_raft_commit_index{instance="b"}', values: "0 100 200x7 1000+100x5"}
+      - {series: 'insi_raft_is_leader{instance="c"}', values: "0x15"}
+      - {series: 'insi_raft_last_index{instance="c"}', values: "0+100x15"}
+      - {series: 'insi_raft_commit_index{instance="c"}', values: "0x15"}
+    promql_expr_test:
+      - expr: &stalls count by (instance, severity) (ALERTS{alertname="InsiWritesStall",alertstate="firing"})
+        eval_time: 5m
+      - expr: *stalls
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{instance="a",severity="critical"}', value: 1}
+          - {labels: '{instance="b",severity="critical"}', value: 1}
+      - {expr: *stalls, eval_time: 10m}
+
+  # Leaders that commit.
+  - interval: 1m
+    input_series:
+      - {series: 'insi_raft_is_leader{instance="idle"}', values: "1x20"}
+      - {series: 'insi_raft_last_index{instance="idle"}', values: "500x20"}
+      - {series: 'insi_raft_commit_index{instance="idle"}', values: "500x20"}
+      # Each scrape meets writes in flight.
+      - {series: 'insi_raft_is_leader{instance="busy"}', values: "1x20"}
+      - {series: 'insi_raft_last_index{instance="busy"}', values: "900+6000x20"}
+      - {series: 'insi_raft_commit_index{instance="busy"}', values: "0+6000x20"}
+      # Restarts reset both gauges, and a scrape meets each new leader before its first commit.
+      - {series: 'insi_raft_is_leader{instance="restarts"}', values: "1x3 1 1 0 _ 1 1x12"}
+      - {series: 'insi_raft_last_index{instance="restarts"}', values: "500x3 501 501 0 _ 502 502x12"}
+      - {series: 'insi_raft_commit_index{instance="restarts"}', values: "500x3 0 501 0 _ 0 502x12"}
+      # Another leader has overridden the end of this log, and then hands over.
+      - {series: 'insi_raft_is_leader{instance="cut"}', values: "0x4 1x15"}
+      - {series: 'insi_raft_last_index{instance="cut"}', values: "900x4 502x15"}
+      - {series: 'insi_raft_commit_index{instance="cut"}', values: "500x4 502x15"}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 20m}

@@ -483,11 +483,25 @@ static const char *reads_full(const struct reads *reads)
     return NULL;
 }
 
+const char *reads_hanging(const struct reads *reads)
+{
+    return reads->wire.hang_ms && board_log_write_ms(reads->board) > *reads->wire.hang_ms
+               ? "this node's disk does not finish a write"
+               : nullptr;
+}
+
+/* A fault of this node explains any wait, whatever that waits for. */
+static const char *reads_fault(const struct reads *reads)
+{
+    const char *cause = read_broken(reads->board, reads->worker);
+    cause = cause ? cause : reads_full(reads);
+    return cause ? cause : reads_hanging(reads);
+}
+
 const char *reads_obstacle(const struct reads *reads)
 {
     struct board_lease lease;
-    const char *cause = read_broken(reads->board, reads->worker);
-    cause = cause ? cause : reads_full(reads);
+    const char *cause = reads_fault(reads);
     if (cause)
         return cause;
     if (!reads->raft_is_up)
@@ -510,8 +524,7 @@ const char *reads_obstacle(const struct reads *reads)
 
 const char *read_wait_obstacle(const struct reads *reads, const struct read_wait *read)
 {
-    const char *cause = read_broken(reads->board, reads->worker);
-    cause = cause ? cause : reads_full(reads);
+    const char *cause = reads_fault(reads);
     if (cause)
         return cause;
     if ((read->state == READ_WAITS_FOR_MAP || read->state == READ_WAITS_FOR_WORKER) &&

@@ -112,6 +112,7 @@ struct read_wire {
     int (*report_damage)(void *arg, uint64_t generation); /* MAP_DAMAGED; the same errors */
     void *arg;
     struct timers *timers;
+    const uint64_t *hang_ms; /* borrowed: a longer write of the log hangs. nullptr: none does */
 };
 
 struct reads;
@@ -142,6 +143,8 @@ const char *read_wait_obstacle(const struct reads *reads, const struct read_wait
 const char *reads_obstacle(const struct reads *reads);
 /* NULL, unless this worker or raft cannot start on this node (`insid ctl status` says why). */
 const char *read_broken(const struct board *board, enum proc worker);
+/* nullptr, unless a write of this node's log hangs. Reads may still succeed then. */
+const char *reads_hanging(const struct reads *reads);
 bool reads_leader_is_known(const struct reads *reads);
 bool reads_are_rebuilding(const struct reads *reads); /* the map is of no use to stale reads yet */
 

@@ -76,7 +76,7 @@ static int recovery_log_open(struct recovery_log *old, struct process *process)
 {
     enum opening_damage damage;
     *old = (struct recovery_log){.process = process};
-    int error = opening_log(process, &old->wal, &old->state, &damage);
+    int error = opening_log(process, nullptr, &old->wal, &old->state, &damage);
     if (error == 0 &&
         (!group_is_cluster(old->state.identity.cluster) || old->state.last_index == 0))
         error = E_NOT_FOUND;

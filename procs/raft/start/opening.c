@@ -77,12 +77,13 @@ static int opening_try_log(const struct wal_options *options, struct wal **wal,
     }
 }
 
-int opening_log(struct process *process, struct wal **wal, struct wal_state *state,
-                enum opening_damage *damage)
+int opening_log(struct process *process, struct board *board, struct wal **wal,
+                struct wal_state *state, enum opening_damage *damage)
 {
     const struct wal_options options = {.folder = process->paths.log,
                                         .end_path = process->paths.log_end,
                                         .node = process->node,
+                                        .board = board,
                                         .progress = opening_on_progress,
                                         .arg = process};
     *damage = OPENING_NO_DAMAGE;

@@ -16,9 +16,9 @@ enum opening_damage {
     OPENING_DAMAGED    /* E_CORRUPT, or a lasting E_IO: only other nodes can repair the log */
 };
 
-/* Errors as for wal_open. */
-int opening_log(struct process *process, struct wal **wal, struct wal_state *state,
-                enum opening_damage *damage);
+/* The board and the errors are as for wal_open. */
+int opening_log(struct process *process, struct board *board, struct wal **wal,
+                struct wal_state *state, enum opening_damage *damage);
 
 /* Errors as for snapshot_store_open. Sets aside what the device keeps failing to read. */
 int opening_snapshots(struct process *process, const uint8_t cluster[WAL_CLUSTER_BYTES],

@@ -29,6 +29,7 @@ static struct wal *wal_new(const struct wal_options *options, const struct wal_i
     pthread_condattr_t clock;
     wal->folder = options->folder;
     wal->end_path = options->end_path;
+    wal->board = options->board;
     wal->io = options->io ? options->io : &wal_real_io;
     wal->segment_bytes = options->segment_bytes ? options->segment_bytes : WAL_SEGMENT_BYTES;
     CHECK(wal->segment_bytes >= 2 * WAL_HEADER_BYTES);

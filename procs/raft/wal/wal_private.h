@@ -34,6 +34,7 @@ enum wal_reserve { WAL_RESERVE_WANTED, WAL_RESERVE_READY, WAL_RESERVE_FAILED };
 
 struct wal {
     const char *folder, *end_path;
+    struct board *board;
     const struct wal_io *io;
     size_t segment_bytes;
     int wake_fd;

@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from harness import damage, disk, nemesis, volume, wal
+from harness import damage, disk, metrics, nemesis, volume, wal
 from harness.client import expect
 from harness.cluster import Cluster
 from harness.copies import image
@@ -63,6 +63,30 @@ def test_insic_shows_the_refusal_however_long_requests_may_wait(start: Callable,
         run = insic("--config", three.config_path, "ready")
         assert run.status == 1 and f"{sick.id}  not ready" in run.text
         write(leader)
+
+
+@pytest.mark.gate
+def test_it_is_not_ready_while_a_write_hangs(start: Callable, insic) -> None:
+    """With two such followers nothing is committed, so their reads succeed."""
+    three, leader, *sick = start(3, "1200ms")
+    for node in sick:
+        three.set_request_timeout("1200ms", node)
+
+    def named() -> set[str]:
+        lines = insic("--config", three.config_path, "ready").text.splitlines()
+        return {line.split()[0] for line in lines if "disk does not finish a write" in line}
+
+    with volume.hanging(sick[0]), closing(leader.root()) as root:
+        assert sick[0].is_ready()
+        write(leader)
+        until(lambda: named() == {sick[0].id}, "the follower that is behind names its disk")
+        with volume.hanging(sick[1]):
+            expect(root.set("key", "other"), 503)
+            until(lambda: named() == {node.id for node in sick}, "both name their disks")
+            shown = metrics.read(root)
+            assert shown.get("raft_last_index") > shown.get("raft_commit_index")
+    for node in sick:
+        node.wait_ready()
 
 
 def test_a_leader_does_not_rely_on_its_own_disk(start: Callable) -> None:

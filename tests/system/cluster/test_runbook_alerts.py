@@ -26,7 +26,7 @@ STEPS = [
     ("A process keeps restarting", [0, 1], "RESTARTS"),
     ("Frequent elections", [0], "role_changed"),
     ("A follower lags", [0, 1], "LAG"),
-    ("A hanging disk", [0], "insi_log_fsync_duration_seconds_count"),
+    ("A hanging disk", [0], "ready"),
     ("A node applies writes too slowly", [0], 'insi_map_on_disk{worker="cacheq"}'),
     ("A backlog fills the cache", [0], 'limit="queue_bytes"'),
     ("Sessions fill the cache", [0], "insi_cache_unevictable_bytes"),
