@@ -23,7 +23,7 @@ tests:
           - exp_labels: {severity: critical, job: insi}
             exp_annotations: &texts
               runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#prometheus-sees-no-node
-              summary: "Prometheus has no metrics of any INSI node"
+              summary: "Prometheus has no metrics of any node of an INSI cluster"
               description: "Either all nodes are down, or the other alerts cannot see an outage."
       - {alertname: InsiUnmonitored, eval_time: 21m}
 
@@ -38,3 +38,19 @@ tests:
         eval_time: 4m
         exp_alerts:
           - {exp_labels: {severity: critical, job: insi, namespace: prod}, exp_annotations: *texts}
+
+  # The targets of one cluster vanish in minute 5. Those of another get new addresses.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="insi",namespace="prod",instance="a"}', values: "1x4 stale"}
+      - {series: 'up{job="insi",namespace="moved",instance="old"}', values: "1x4 stale"}
+      - {series: 'up{job="insi",namespace="moved",instance="new"}', values: "_x7 1x70"}
+      - {series: 'up{job="insi",namespace="staging",instance="a"}', values: "1x77"}
+    alert_rule_test:
+      - {alertname: InsiUnmonitored, eval_time: 7m}
+      - alertname: InsiUnmonitored
+        eval_time: 8m
+        exp_alerts: &prod
+          - {exp_labels: {severity: critical, job: insi, namespace: prod}, exp_annotations: *texts}
+      - {alertname: InsiUnmonitored, eval_time: 60m, exp_alerts: *prod}
+      - {alertname: InsiUnmonitored, eval_time: 65m}
