@@ -18,7 +18,7 @@
 #include "base/os/loopback.h"
 #include "insid-supervisor/node.h"
 
-static bool rescue_guard_is_marked(const struct node_paths *paths)
+bool rescue_guard_is_marked(const struct node_paths *paths)
 {
     char path[PATH_JOIN_BYTES];
     return access(path_join(path, paths->log, RESCUE_MARK), F_OK) == 0;

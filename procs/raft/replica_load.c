@@ -11,6 +11,7 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/model/token.h"
+#include "base/node/root_scope_file.h"
 #include "base/os/failpoint.h"
 #include "ipc/entry.h"
 #include "procs/raft/members/found_once.h"
@@ -100,6 +101,11 @@ static bool replica_open_log(struct replica *replica, struct wal_state *state)
 }
 
 /* ---- the cluster ---- */
+
+void replica_note_root_prefix(const struct replica *replica)
+{
+    root_scope_file_note(replica->process->paths.data, replica->process->config.root_prefix);
+}
 
 /* A crash may have come after a new cluster got its id and before its first entry was written. No
  * other node belongs to it then (admission.c), so this node belongs to none. It keeps the id for
@@ -435,6 +441,7 @@ void replica_found(void *arg)
     const struct replica_base base = {0};
     CHECK(replica->write == 0 && raft_last_index(replica->raft) == 0);
     replica_make_cluster(replica);
+    replica_note_root_prefix(replica);
     raft_free(&replica->raft);
     replica_make_core(replica, &state, &base);
     peers_set_cluster(replica->peers, replica->group.cluster);
@@ -483,6 +490,8 @@ bool replica_load(struct replica *replica, struct wal_state *state)
     else if (group_has_cluster(&replica->group) && process->found)
         LOG_WARN("found_ignored", LOG_STR("reason", "this node already belongs to a cluster; "
                                                     "start it without --found"));
+    if (group_has_cluster(&replica->group))
+        replica_note_root_prefix(replica);
     replica_make_core(replica, state, &base);
     replica_load_entries(replica, state, &base);
     replica_note_start(replica, state);

@@ -19,6 +19,7 @@ static void replica_enter(void *arg, const uint8_t cluster[WAL_CLUSTER_BYTES])
     if (error != 0)
         replica_give_up(replica, error);
     memcpy(replica->group.cluster, cluster, WAL_CLUSTER_BYTES);
+    replica_note_root_prefix(replica);
     hash_hex(cluster, WAL_CLUSTER_BYTES, id);
     LOG_INFO("cluster_joined", LOG_STR("cluster", id));
     peers_set_cluster(replica->peers, cluster);

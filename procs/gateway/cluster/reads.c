@@ -517,6 +517,8 @@ const char *reads_obstacle(const struct reads *reads)
         return "this node was not let in, because the cluster has its maximum number of members";
     case BOARD_STANDING_OLD_RELEASE:
         return "this node was not let in, because its release is too old for the cluster";
+    case BOARD_STANDING_OTHER_PREFIX:
+        return "this node has not joined a cluster, because a peer has another rootPrefix";
     default:
         return "no leader is known";
     }

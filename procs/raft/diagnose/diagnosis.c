@@ -85,6 +85,10 @@ static const struct diagnosis_text {
                               "The data is in order. Correct the owner of the files, or check why "
                               "the volume is read-only.",
                               "Damaged data"},
+    [SITUATION_OTHER_PREFIX] = {"rootPrefix has changed",
+                                "The root token would not find its data, so the node does not "
+                                "start. Put the earlier rootPrefix back.",
+                                "Diagnosing a node"},
     [SITUATION_RESTORING] = {"--restore or --rescue was interrupted",
                              "The node does not start until you have repeated that command. To "
                              "start without its data, choose start-empty.",
@@ -131,7 +135,7 @@ static const struct diagnosis_choice {
      "nothing by itself. If a node with data is only down, --found then makes a second cluster."},
     {CHOICE_ALLOW_FOUND_ANEW, 0, "Let --found-anew work once more, if most nodes are lost again.",
      "nothing, unless the flag is still in the node's usual command."},
-    {CHOICE_ACCEPT_ROOT_PREFIX, 0, "End the warning that rootPrefix has changed.",
+    {CHOICE_ACCEPT_ROOT_PREFIX, 0, "Let the node start with the changed rootPrefix.",
      "nothing, but the root token sees its earlier data only with the earlier rootPrefix."},
     {CHOICE_START_EMPTY, 1,
      "Move all data aside. The node then starts empty, or you can restore a backup.",

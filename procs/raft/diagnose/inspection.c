@@ -223,15 +223,6 @@ static void inspection_read_rescue_mark(struct inspection *out, const struct nod
     out->rescue_before = mark.last.index + 1;
 }
 
-static bool inspection_has_other_root_scope(const struct process *process)
-{
-    char path[PATH_JOIN_BYTES];
-    struct scope scope;
-    token_root_scope(slice_text(process->config.root_prefix), &scope);
-    root_scope_file_path(path, process->paths.data);
-    return root_scope_file_compare(path, &scope) == E_CONFLICT;
-}
-
 static void inspection_read_marks(struct inspection *out, const struct process *process)
 {
     const struct node_paths *paths = &process->paths;
@@ -251,7 +242,8 @@ static void inspection_read_marks(struct inspection *out, const struct process *
         marks_prove_missing_log(paths) || (marks.has[MARK_OLD_MAPS] && !group_is_cluster(cluster));
     facts->has_founded_anew = survivors_is_used(&marks, cluster);
     facts->has_found_mark = !group_is_cluster(cluster) && found_once_is_over(process);
-    facts->has_other_root_scope = inspection_has_other_root_scope(process);
+    facts->has_other_root_scope =
+        root_scope_file_compare(paths->data, process->config.root_prefix) == E_CONFLICT;
     facts->is_conflict = marks.finding == FINDING_CONFLICT;
     facts->is_outdated = finding_is_outdated(marks.finding);
     facts->was_alone = marks.finding == FINDING_ALONE;

@@ -58,7 +58,11 @@ static enum situation situation_of_marks(const struct situation_facts *facts)
 enum situation situation_of(const struct situation_facts *facts)
 {
     const enum situation situation = situation_of_marks(facts);
-    return facts->is_unwritable && situation_is_clear(situation) ? SITUATION_UNWRITABLE : situation;
+    if (!situation_is_clear(situation))
+        return situation;
+    if (facts->is_unwritable)
+        return SITUATION_UNWRITABLE;
+    return facts->has_other_root_scope && !facts->is_rescue ? SITUATION_OTHER_PREFIX : situation;
 }
 
 bool situation_is_clear(enum situation situation)
@@ -84,6 +88,9 @@ bool situation_allows(const struct situation_facts *facts, enum choice choice)
         return facts->has_files || facts->is_restoring || facts->unfinished != CHOICE_NONE;
     if (choice == CHOICE_ALLOW_FOUND && facts->unfinished == CHOICE_NONE)
         return facts->has_found_mark && situation_is_clear(situation_of(facts));
+    if (choice == CHOICE_ACCEPT_ROOT_PREFIX)
+        return facts->unfinished == CHOICE_NONE ? facts->has_other_root_scope
+                                                : facts->unfinished == choice;
     if (choice == CHOICE_NONE || !opens)
         return false;
     if (facts->unfinished != CHOICE_NONE)
@@ -94,8 +101,7 @@ bool situation_allows(const struct situation_facts *facts, enum choice choice)
         return situation_has_loss(facts);
     if (choice == CHOICE_KEEP_DATA)
         return (facts->is_halted || facts->has_next) && !situation_has_loss(facts);
-    return choice == CHOICE_ALLOW_FOUND_ANEW ? facts->has_founded_anew
-                                             : facts->has_other_root_scope;
+    return facts->has_founded_anew;
 }
 
 bool situation_is_result_of(const struct situation_facts *facts, enum choice choice)

@@ -36,9 +36,10 @@ enum situation {
     SITUATION_REPLACED,
     SITUATION_REMOVED,
     SITUATION_OTHER_CLUSTER,
-    SITUATION_RESTORING,  /* --restore or --rescue was interrupted */
-    SITUATION_ONLY_MAPS,  /* the log is missing, so the maps may be the last copy */
-    SITUATION_UNWRITABLE, /* replaces any later situation, and SITUATION_NEW_LOG */
+    SITUATION_RESTORING,    /* --restore or --rescue was interrupted */
+    SITUATION_ONLY_MAPS,    /* the log is missing, so the maps may be the last copy */
+    SITUATION_UNWRITABLE,   /* replaces any later situation, and SITUATION_NEW_LOG */
+    SITUATION_OTHER_PREFIX, /* the same */
     SITUATION_EMPTY,
     SITUATION_LOSS_ACCEPTED,
     SITUATION_RESCUE,

@@ -27,6 +27,16 @@ static bool joining_is_new(const struct joining *joining)
     return !group_has_cluster(joining->options.group) && !joining->was_member;
 }
 
+/* A running peer that does not answer this new node (rule 5 of admission.h), or nullptr. */
+static const struct peer *joining_other_prefix(const struct joining *joining)
+{
+    const struct peer *peer = nullptr;
+    while (!joining->was_member && (peer = peers_next(joining->options.peers, peer)))
+        if (peer_info(peer)->is_up && peer_info(peer)->has_other_prefix)
+            break;
+    return peer;
+}
+
 /* The nodes that a new cluster waits for; none if a cluster exists already. */
 static uint64_t joining_missing(const struct joining *joining)
 {
@@ -79,6 +89,8 @@ static void joining_log_minority(struct joining *joining, const char *absent)
 
 static enum board_standing joining_why_waiting(const struct joining *joining)
 {
+    if (joining_other_prefix(joining))
+        return BOARD_STANDING_OTHER_PREFIX;
     if (joining_missing(joining) != 0)
         return BOARD_STANDING_WAITING; /* any cluster that has refused this node is gone */
     switch (joining->refusal) {
@@ -273,6 +285,18 @@ static void joining_log_missing(struct joining *joining)
     LOG_WARN("founding_waits", LOG_STR("reason", text));
 }
 
+/* Returns whether there is such a peer. */
+static bool joining_log_other_prefix(struct joining *joining)
+{
+    const struct peer *peer = joining_other_prefix(joining);
+    if (peer && log_limit_allows(&joining->prefix_log_limit, loop_now_ns(joining->options.loop),
+                                 JOINING_LOG_NS))
+        LOG_WARN("root_prefix_differs", LOG_STR("peer", peer_info(peer)->name),
+                 LOG_STR("reason", "this node forms no cluster with a node of another rootPrefix; "
+                                   "give each new node that of the cluster, and restart it"));
+    return peer != nullptr;
+}
+
 /* True: this node alone is now a cluster. */
 static bool joining_found(struct joining *joining)
 {
@@ -307,7 +331,8 @@ static void joining_on_timer(void *arg)
     if (joining->options.group->leader != RAFT_NONE || joining->options.group->is_stopping ||
         joining_found(joining))
         return;
-    joining_log_missing(joining);
+    if (!joining_log_other_prefix(joining))
+        joining_log_missing(joining);
     joining->seeks = true;
     if (joining->asks_since_ns == 0)
         joining->asks_since_ns = loop_now_ns(joining->options.loop);
@@ -333,6 +358,8 @@ void joining_on_leader(struct joining *joining)
 
 void joining_on_up(struct joining *joining, struct peer *peer)
 {
+    if (peer_info(peer)->level >= ROOT_SCOPE_LEVEL)
+        (void)peer_send_root_scope(peer, &joining->root_scope); /* a new connection has space */
     if (joining->options.group->leader != RAFT_NONE)
         return;
     if (peer_info(peer)->knows_successor) {
@@ -421,10 +448,21 @@ static void joining_on_invite(struct joining *joining, struct peer *from, struct
 
 /* ---- messages ---- */
 
+static void joining_on_root_scope(const struct joining *joining, struct peer *from,
+                                  struct unpack *body)
+{
+    struct scope scope;
+    if (peer_root_scope_decode(&scope, body) == 0 &&
+        memcmp(scope.id, joining->root_scope.id, SCOPE_BYTES) != 0)
+        peer_note_other_prefix(from);
+}
+
 void joining_on_message(struct joining *joining, struct peer *from, enum peer_message number,
                         struct unpack *body)
 {
-    if (number == PEER_JOIN_ANSWER)
+    if (number == PEER_ROOT_SCOPE)
+        joining_on_root_scope(joining, from, body);
+    else if (number == PEER_JOIN_ANSWER)
         joining_on_answer(joining, from, body);
     else
         joining_on_invite(joining, from, body);
@@ -446,6 +484,7 @@ void joining_init(struct joining *joining, const struct joining_options *options
                                 .timer = {.fire = joining_on_timer, .arg = joining},
                                 .was_member = options->has_log,
                                 .is_replaced = options->is_replaced};
+    token_root_scope(slice_text(options->config->root_prefix), &joining->root_scope);
     joining->founding =
         (struct founding){.config = options->config,
                           .node = options->node,

@@ -78,6 +78,8 @@ struct joining {
     enum peer_verdict refusal; /* the last REMOVED, FOREIGN, NAME_TAKEN, FULL or OLD */
     struct log_limit refusal_log_limit; /* throttles log lines about refusals */
     struct log_limit foreign_log_limit; /* throttles log lines about foreign peers */
+    struct log_limit prefix_log_limit;  /* throttles log lines about another rootPrefix */
+    struct scope root_scope;
     struct joining_minority minority;
 };
 
@@ -96,7 +98,7 @@ bool joining_list_absent(const struct joining *joining, char out[MISSING_LIST_BY
 /* There is a connection to this peer; there is one from it. */
 void joining_on_up(struct joining *joining, struct peer *peer);
 void joining_on_heard(struct joining *joining, const struct peer *peer);
-/* JOIN_ANSWER or INVITE. The body is consumed or refused. */
+/* ROOT_SCOPE, JOIN_ANSWER or INVITE. The body is consumed or refused. */
 void joining_on_message(struct joining *joining, struct peer *from, enum peer_message number,
                         struct unpack *body);
 /* Dials the leader that the answer names, unless it is this node. */

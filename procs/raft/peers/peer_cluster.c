@@ -67,6 +67,13 @@ PEER_SEND(rival, PEER_RIVAL, peer_rival_pack, const struct wal_entry_id *, start
 
 /* ---- joining ---- */
 
+static void peer_root_scope_fields(const struct fields *fields, struct scope *scope)
+{
+    field_fixed(fields, scope->id, SCOPE_BYTES);
+}
+FIELDS_BOTH_WAYS(peer_root_scope, struct scope, scope)
+PEER_SEND(root_scope, PEER_ROOT_SCOPE, peer_root_scope_pack, const struct scope *, scope)
+
 static void peer_join_fields(const struct fields *fields, bool *has_log)
 {
     field_bool(fields, has_log);

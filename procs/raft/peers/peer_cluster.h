@@ -7,6 +7,7 @@
 #ifndef INSI_RAFT_PEER_CLUSTER_H
 #define INSI_RAFT_PEER_CLUSTER_H
 
+#include "base/model/token.h"
 #include "ipc/gateway_raft.h"
 #include "procs/raft/peers/peer_message.h"
 
@@ -61,6 +62,13 @@ int peer_rival_decode(struct wal_entry_id *start, struct unpack *body);
 int peer_send_rival(struct peer *peer, const struct wal_entry_id *start);
 
 /* ---- joining ---- */
+
+/* The scope that the sender's rootPrefix gives the root token. It precedes every other message
+ * about joining, from ROOT_SCOPE_LEVEL on. */
+constexpr uint32_t ROOT_SCOPE_LEVEL = 13;
+void peer_root_scope_pack(struct pack *pack, const struct scope *scope);
+int peer_root_scope_decode(struct scope *scope, struct unpack *body);
+int peer_send_root_scope(struct peer *peer, const struct scope *scope);
 
 /* JOIN asks for the sender's standing. It has no cluster, or it has a log but no leader. */
 void peer_join_pack(struct pack *pack, bool has_log);

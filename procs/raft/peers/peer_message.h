@@ -41,6 +41,7 @@
     X(JOIN_ANSWER, 31, 4, ANYBODY)                                                                 \
     X(INVITE, 32, 0, ANYBODY)                                                                      \
     X(INVITE_ANSWER, 33, 1, ANYBODY)                                                               \
+    X(ROOT_SCOPE, 34, 1, ANYBODY)                                                                  \
     X(STATUS_ASK, 40, 1, MEMBER)                                                                   \
     X(STATUS_ANSWER, 41, 4, MEMBER)                                                                \
     X(CHANGE, 42, 4, MEMBER)                                                                       \

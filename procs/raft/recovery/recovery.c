@@ -221,8 +221,5 @@ void recovery_seek_root_scope(struct recovery *recovery)
 
 void recovery_store_root_scope(const struct recovery *recovery)
 {
-    char path[PATH_JOIN_BYTES];
-    root_scope_file_path(path, recovery->process->paths.data);
-    if (root_scope_file_store(path, &recovery->root_scope) != 0)
-        LOG_WARN("root_prefix_unchecked", LOG_STR("file", path), LOG_ERRNO(errno));
+    root_scope_file_store(recovery->process->paths.data, &recovery->root_scope);
 }

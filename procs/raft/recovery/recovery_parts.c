@@ -131,7 +131,7 @@ static bool parts_lacks_owner(const struct map *map, MDB_txn *txn, const struct 
            apikey_check_scope(map, txn, scope) == 0;
 }
 
-/* The result only causes a warning, so an error does not stop the restore. */
+/* The result only serves the check of rootPrefix, so an error does not stop the restore. */
 static void parts_find_root_scope(const struct map *map, MDB_txn *txn, struct scope *root)
 {
     static const enum map_database databases[] = {MAP_VALUES_DB, MAP_ATOMICS, MAP_BLOBS};

@@ -139,7 +139,7 @@ static void rescue_copy_root_scope(const struct rescue *rescue)
     buf_init(&text, 2 * SCOPE_BYTES + 1);
     if (file_read(&text, root_scope_file_path(path, rescue->source.node_folder)) == 0) {
         root_scope_file_path(path, rescue->recovery.process->paths.data);
-        (void)file_replace(path, buf_slice(&text)); /* the start reports a missing file */
+        (void)file_replace(path, buf_slice(&text)); /* the warning is no more than a help */
     }
     buf_fini(&text);
 }

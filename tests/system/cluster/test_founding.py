@@ -233,3 +233,37 @@ def test_a_founder_killed_meanwhile_founds_one_cluster(make_cluster, count, mome
     cluster.wait_voters()
     assert len(cluster_ids(cluster)) == 1
     cluster.wait_equal()
+
+
+@pytest.mark.gate
+def test_a_new_node_with_another_root_prefix_neither_founds_nor_joins(make_cluster):
+    cluster = make_cluster(3)
+    first, second, odd = cluster.nodes
+    prefix = cluster.settings.values["rootPrefix"]
+
+    def start_odd():
+        odd.config_path = cluster.scratch.file("odd.yaml")
+        cluster.settings.values["rootPrefix"] = "another"
+        cluster.settings.write(odd.config_path)
+        cluster.settings.values["rootPrefix"] = prefix
+        odd.start(wait=False).log.wait_for("root_prefix_differs", odd.started_at)
+        assert "another rootPrefix" in refusal(odd)
+
+    def correct_odd():
+        assert odd.stop() == 0
+        odd.config_path = cluster.config_path
+        odd.start(wait=False)
+        check_one(cluster, [first.id])
+
+    for node in first, second:
+        node.start(wait=False)
+    start_odd()
+    assert first.log.wait_for("root_prefix_differs").fields["peer"] == odd.id
+    assert "another rootPrefix" in refusal(first) and founded(cluster) == []
+    correct_odd()
+
+    assert odd.stop() == 0
+    wipe(odd)
+    start_odd()
+    assert all(node.log.lacks("member_replaced") for node in (first, second))
+    correct_odd()

@@ -100,7 +100,7 @@ def test_an_index_opens_the_state_before_it_on_another_cluster(past):
         with closing(node.client(past.token)) as shop:
             assert expect(shop.get("cart:bob"), 200).index == past.last_good
             assert expect(shop.set("new", "1"), 200).index > past.mistake
-        assert node.log.lacks("root_prefix_changed")
+        assert "rootPrefix differs" not in node.log.text()
     assert files(past.folder) == untouched
 
 

@@ -1,4 +1,4 @@
-"""Secrets that do not belong to a node's data are reported, and lose nothing."""
+"""Secrets that do not belong to a node's data are refused, and lose nothing."""
 
 import os
 import shutil
@@ -10,13 +10,13 @@ from harness import binaries
 from harness.client import expect
 from harness.restoring import back_up, restore, run_insid
 
-CHANGED = "root_prefix_changed"
+CHANGED = "--resolve accept-root-prefix"
 
 
 @pytest.fixture
 def start(make_cluster, tmp_path):
-    """Starts one node again, with this text in its rootPrefixFile. Returns the node and its
-    warnings about that."""
+    """Starts one node again, with this text in its rootPrefixFile. Returns the node, and its
+    refusal or its warnings about that."""
     cluster = make_cluster(1)
     node, values = cluster.nodes[0], cluster.settings.values
     values["rootPrefixFile"] = str(tmp_path / "prefix")
@@ -32,31 +32,33 @@ def start(make_cluster, tmp_path):
             shutil.rmtree(node.data)
             restore(node, backup)
         since = node.log.size()
-        node.start()
-        events = (CHANGED, "config_note")
-        return node, [event for event in events if node.log.so_far(event, since)]
+        check = run_insid(node, "--check-config")
+        if check.returncode == 0:
+            node.start()
+            return node, ["config_note"] if node.log.so_far("config_note", since) else []
+        for refused in check, run_insid(node):
+            assert refused.returncode == 2 and CHANGED in refused.stderr.decode()
+        assert run_insid(node, "--diagnose").returncode == 1
+        return node, [CHANGED]
 
     return run
 
 
-@pytest.mark.extra
-def test_another_prefix_is_reported_until_it_is_undone_or_accepted(start):
+def test_another_prefix_is_refused_until_it_is_undone_or_accepted(start):
     node, warnings = start("@")
     assert not warnings
     expect(node.root().set("k", "v"), 200)
     assert start("new")[1] == start("new")[1] == [CHANGED]
-    expect(node.root().get("k"), 404)
     assert not start("@\n")[1]
     expect(node.root().get("k"), 200)
     os.remove(os.path.join(node.data, "root-scope"))
     assert not start("new")[1]
     assert start("newer")[1] == [CHANGED]
-    assert node.stop() == 0
     assert run_insid(node, "--resolve", "accept-root-prefix").returncode == 0
     assert not start("newer")[1]
 
 
-def test_a_backup_that_is_restored_with_another_prefix_is_reported(start):
+def test_a_backup_that_is_restored_with_another_prefix_is_refused(start):
     node, _ = start("@")
     key = expect(node.root().create_key("tenant"), 200).json["key"]
     expect(node.client(key).set("k", "v"), 200)

@@ -35,6 +35,7 @@ MESSAGE(forward)
 MESSAGE(forward_refused)
 VALUE(space)
 MESSAGE(limits)
+MESSAGE(root_scope)
 VALUE(join)
 MESSAGE(join_answer)
 VALUE(invite_answer)
@@ -141,6 +142,7 @@ const struct peer_sample peer_samples[] = {
      pack_invite_answer,
      decode_invite_answer,
      {.invite_answer = PEER_INVITED_MEMBER}},
+    {PEER_ROOT_SCOPE, pack_root_scope, decode_root_scope, {.root_scope = {{1, 2}}}},
     {PEER_STATUS_ASK, pack_id, decode_id, {.id = BIG}},
     {PEER_STATUS_ANSWER,
      pack_status,

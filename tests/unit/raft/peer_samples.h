@@ -15,6 +15,7 @@ union peer_any {
     struct peer_forward forward;
     struct peer_forward_refused forward_refused;
     uint32_t space;
+    struct scope root_scope;
     bool join;
     struct peer_limits limits;
     struct peer_join_answer join_answer;
