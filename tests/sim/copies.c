@@ -288,15 +288,25 @@ static void copies_miss_move(struct copies_world *world, uint32_t name)
         copies_retire(world, retired);
 }
 
-/* A clone boots beside its original. */
+/* A clone boots beside its original. While all nodes lag, no new record reaches them, so they
+ * refuse it only because they have seen both. */
 static void copies_clone(struct copies_world *world, uint32_t name)
 {
     struct copies_machine *original = copies_home(world, name);
     struct copies_machine *clone = copies_spare(world, copies_below(world, COPIES_MACHINES));
     copies_put(world, clone, original->disk, COPIES_OUTDATED);
     memcpy(clone->disk.file, world->homes, sizeof(world->homes));
+    const bool all_lag = copies_below(world, 4) == 0;
+    for (uint32_t i = 0; i < world->names && all_lag; i++)
+        copies_home(world, i)->lag_ns = SIM_NEVER;
     copies_run(world, 6000);
-    copies_run_with_faults(world, 8000);
+    if (!all_lag) {
+        copies_run_with_faults(world, 8000);
+        return;
+    }
+    copies_stop(world, original, false);
+    copies_run(world, 5000);
+    copies_stop(world, clone, false);
 }
 
 /* The member was put back to this image, so its history continues without the later ones. */
