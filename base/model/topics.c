@@ -27,6 +27,15 @@ unsigned topics_count(struct slice list)
     return list.len == 0 ? count : 0;
 }
 
+bool topics_has(struct slice list, struct slice pattern)
+{
+    for (struct slice listed; topics_next(&list, &listed);) {
+        if (slice_equal(listed, pattern))
+            return true;
+    }
+    return false;
+}
+
 bool topics_covers(struct slice wide, struct slice narrow)
 {
     return topics_is_prefix(wide) ? slice_begins_with(topics_text(narrow), topics_text(wide))

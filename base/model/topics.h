@@ -28,6 +28,8 @@ void topics_append(struct buf *list, struct slice pattern); /* the list must hav
 /* Returns the number of patterns, or 0 if the list is malformed. */
 unsigned topics_count(struct slice list);
 
+bool topics_has(struct slice list, struct slice pattern); /* exactly this one */
+
 /* Whether `wide` matches every topic that `narrow` matches. Of two patterns, either one covers the
  * other, or they have no topic in common. */
 bool topics_covers(struct slice wide, struct slice narrow);

@@ -10,6 +10,7 @@
 #include "procs/cacheq/queues/repeats.h"
 
 struct take_params handout_params(const struct command *command);
+uint64_t handout_lease_ms(const struct queue_view *queue, const struct take_params *params);
 /* Whether max_leased, the rate limit and pause_for let such a pop have an item now. */
 bool handout_is_allowed(const struct apply_context *context, const struct queue_view *queue,
                         const struct take_params *params);

@@ -26,7 +26,7 @@ int queues_abandon(struct cacheq *cacheq, MDB_txn *txn, uint64_t id, uint64_t wa
 
 /* Gives a new queue its id, and counts its bytes. The caller stores it. */
 int queues_create(struct cacheq *cacheq, const struct apply_context *context,
-                  const struct scope *scope, size_t key_len, struct queue_view *queue);
+                  const struct scope *scope, struct slice key, struct queue_view *queue);
 /* Creates and stores a queue for dead letters or final jobs, if it is missing. */
 int queues_prepare(struct cacheq *cacheq, const struct apply_context *context,
                    const struct scope *scope, struct slice key);

@@ -24,7 +24,7 @@ static int wake_queue(struct cacheq *cacheq, const struct apply_context *context
     int error = queue_get(context->txn, cacheq->queues, &scope, name, &queue);
     if (error != 0)
         return error == E_QUEUE_NOT_FOUND ? E_CORRUPT : error;
-    error = ready_run(cacheq, context, &scope, &queue, step);
+    error = ready_run(cacheq, context, &queue, step);
     if (queue_timers_is_due(&queue, context))
         queue.next_ms = context->stamp_ms;
     return error != 0 ? error : queues_put(cacheq, context->txn, &scope, name, &queue);

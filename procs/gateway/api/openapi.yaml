@@ -123,7 +123,8 @@ components:
     LockTtl: &LockTtl
       {<<: *Duration, maximum: 86400, default: 30, description: The time to live of the lock.}
     Exact: &Exact
-      {type: boolean, default: false, description: Refuse a sum below 0 instead of storing 0.}
+      type: boolean
+      description: Refuse a sum below 0 instead of storing 0. It is on by default in a transaction.
     LeaseId: &LeaseId
       {type: string, pattern: '^[0-9]+-[0-9]+-[0-9]+$', description: Names one attempt at an item.}
     Job: &Job
@@ -375,8 +376,10 @@ components:
     Rewind: &Rewind
       name: rewind
       in: query
-      description: If `after` is ahead of the log, send a gap with `rewound` and then new events.
-      schema: {type: boolean, default: false}
+      description: >-
+        If `after` is ahead of the log, send a gap with `rewound` and then new events. It is on by
+        default, except with `consistency=stale`.
+      schema: {type: boolean}
 
   headers:
     PreferenceApplied: &PreferenceApplied
@@ -857,7 +860,8 @@ paths:
             schema: &CacheSet
               title: CacheSetRequest
               allOf: [*Item, *CacheConditions]
-              properties: {ttl: *CacheTtl, evict: *Evict}
+              properties: &cache_options
+                {ttl: *CacheTtl, evict: *Evict, follow_up: {<<: *FollowUp, x-since: 2.0.0}}
       responses: {<<: *write_results, '409': *Unmet}
   /cache/delete:
     post:
@@ -897,7 +901,7 @@ paths:
             schema: &CacheCreate
               title: CacheCreateRequest
               allOf: [*Item]
-              properties: {ttl: *CacheTtl, evict: *Evict}
+              properties: *cache_options
       responses: {<<: *write_results, '409': *Exists}
   /cache/cas:
     post:
@@ -905,6 +909,7 @@ paths:
       operationId: swapCacheEntry
       tags: [cache]
       summary: Replace an entry if it is the expected one
+      description: The entry keeps `evict`, and without `ttl` its expiry.
       requestBody:
         required: true
         content:
@@ -1263,12 +1268,10 @@ paths:
                         max_attempts:
                           <<: *Count
                           maximum: 1000000
-                          description: >-
-                            An item that has failed this often moves to `dead`, which the same
-                            request must name.
+                          description: An item that has failed this often becomes a dead letter.
                         dead:
                           <<: *Key
-                          description: The dead-letter queue. The server creates it if necessary.
+                          description: The dead-letter queue, in place of `NAME~dead`.
                         max_leased: {<<: *Count, maximum: 1000000,
                                      description: How many jobs may be leased at a time.}
                         order_by_topic:
@@ -1307,8 +1310,9 @@ paths:
                     follow_up: *FollowUp
                     no_dead:
                       type: boolean
-                      description:
-                        Removes `dead` and `max_attempts`. The dead letters stay where they are.
+                      description: >-
+                        Resets `dead`, and `max_attempts` unless the request has it. The dead
+                        letters stay where they are.
                     pause_for: {<<: *Seconds, maximum: 2678400,
                                 description: Pauses the queue for at least this long.}
               properties:
@@ -1318,8 +1322,10 @@ paths:
                   items: {type: string, minLength: 1, maxLength: 481, pattern: '^[^\x00]+$'}
                   description: >-
                     Makes the queue a consumer group: each later event of these topics, or prefixes
-                    followed by `*`, also becomes a job. `[]` removes them. It needs the right
-                    `subscribe`, and a transaction cannot set it.
+                    followed by `*`, also becomes a job. They are added to those that it has, and
+                    `[]` removes all.
+                remove_topics:
+                  {<<: *topics, x-since: 2.0.0, description: Topics that it shall not have.}
       responses: {<<: *write_results, '404': *NoQueue, '409': *Exists}
   /queue/delete:
     post:
@@ -1382,7 +1388,8 @@ paths:
       summary: Take items, or wait for one
       description: >-
         With a lease, an item returns unless it is acknowledged in time. Without one it is deleted
-        at once, and the pop cannot have an `Idempotency-Key`.
+        at once, and the pop cannot have an `Idempotency-Key`. A pop with `wait` or `count` needs a
+        `lease` of its own or of its queue; its own may be 0.
       requestBody:
         required: true
         content:
@@ -1907,6 +1914,8 @@ paths:
                       title: Queue
                       allOf: [*QueueLength, *QueueSettings]
                       properties:
+                        dead_is_default: {type: boolean, x-since: 2.0.0,
+                                          description: No setting has named `dead`.}
                         dead_length: *Count
                         topics: *topics
                         discarded: {<<: *Count,
@@ -1930,6 +1939,8 @@ paths:
                 then: &then {<<: *Key, description: The queue that gets the final job.}
                 seal_after: {<<: *Duration, maximum: 2592000, default: 3600,
                              description: Without a seal in this time the batch is abandoned.}
+                always: &always {type: boolean, default: false, x-since: 2.0.0,
+                                 description: The final job runs even if the batch is incomplete.}
                 follow_up: *FollowUp
       responses: {<<: *write_results, '409': *Exists}
   /queue/batch/seal:
@@ -1975,6 +1986,7 @@ paths:
                 properties:
                   key: *Key
                   then: *then
+                  always: *always
                   state: {type: string, enum: [filling, sealed, abandoned, cancelled]}
                   ended: {type: boolean, description: Its final job was pushed.}
                   open: *Count
@@ -2540,7 +2552,9 @@ paths:
       operationId: createApiKey
       tags: [keys]
       summary: Create an API key
-      description: Without `scope`, the key gets a new, empty one. With `hash`, `key` is empty.
+      description: >-
+        Without `scope`, the key gets a new, empty one. If `scope` is the id of a key, the
+        restrictions that are left out come from that key. With `hash`, `key` is empty.
       requestBody:
         required: true
         content:
@@ -2611,6 +2625,7 @@ paths:
       operationId: deleteApiKey
       tags: [keys]
       summary: Delete an API key or a scope, with all its data
+      description: Without `data`, an `id` gets 400, and a `key` is only revoked.
       requestBody:
         required: true
         content:
@@ -2621,8 +2636,20 @@ paths:
               properties:
                 scope: *Scope
                 data: {type: boolean,
-                       description: Also if the scope has other keys. `false` gets 400.}
-      responses: {<<: *unkeyed_results, '404': *NotFound, '409': *Exists}
+                       description: Deletes the data and all keys of the scope. `false` gets 400.}
+      responses:
+        <<: *unkeyed_results
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: DeletedApiKey
+                allOf: [*Indexed]
+                properties:
+                  data_kept: {type: boolean, x-since: 2.0.0, description: The key was only revoked.}
+        '404': *NotFound
+        '409': *Exists
   /admin/api/list:
     get:
       <<: *admin
@@ -2669,7 +2696,9 @@ paths:
       operationId: createToken
       tags: [keys]
       summary: Sign a short-lived token that is narrower than this API key
-      description: Nothing is stored. The token ends with its API key at the latest.
+      description: >-
+        Nothing is stored. The token ends with its API key at the latest. It needs `topics`, or both
+        `rights` and `prefix`, or `all`.
       parameters: [*Consistency]
       requestBody:
         required: true
@@ -2683,7 +2712,9 @@ paths:
               additionalProperties: false
               properties:
                 expires_in: {<<: *Seconds, minimum: 1, maximum: 86400}
-                rights: {type: array, minItems: 1, items: *Right, description: The key's by default.}
+                rights: {type: array, minItems: 1, items: *Right}
+                all: {type: boolean, default: false, x-since: 2.0.0,
+                      description: Rights and a prefix that are left out come from the key.}
                 prefix: {<<: *Key, description: It must begin with the key's own.}
                 topics:
                   description: >-

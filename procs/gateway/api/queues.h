@@ -27,9 +27,16 @@ struct queues_state {
 int queues_measure(const struct board *board, struct map *map, MDB_txn *txn,
                    const struct queue_view *queue, struct queues_state *out);
 
-/* Counts the ready items of the `dead` queue that this queue names; 0 if that was deleted. */
-int queues_count_dead(struct map *map, MDB_txn *txn, const struct scope *scope,
-                      const struct queue_view *queue, uint64_t *out);
+struct queues_dead {
+    struct slice name; /* empty: none was named, and the default one does not exist */
+    uint64_t length;   /* its ready items; 0 if it was deleted */
+    uint8_t space[LIMIT_KEY_BYTES];
+};
+
+/* Finds the dead-letter queue of a queue, as lists and metrics show it. */
+int queues_find_dead(const struct board *board, struct map *map, MDB_txn *txn,
+                     const struct scope *scope, const struct queue_view *queue,
+                     struct queues_dead *out);
 
 /* The `version` for request_put_read. The items of one transaction or move share their index. */
 uint64_t queues_item_version(const struct queue_item *item);

@@ -151,7 +151,7 @@ def test_counters_are_durable_and_go_with_their_key(cluster, node):
     client = node.client(token)
     assert expect(client.atomic_add("n", 1), 200).json["new_value"] == 42
     root = node.root()
-    expect(root.post("/admin/api/delete", {"key": token}), 200)
+    expect(root.post("/admin/api/delete", {"key": token, "data": True}), 200)
     expect(client.atomic_get("n"), 401, "AUTHENTICATION_FAILED")
     root.close()
     client.close()

@@ -142,7 +142,7 @@ def test_only_the_holder_pushes_and_publishes(shared, token, api, send):
                 expect(answer, status, "LOCK_LOST" if status == 409 else None)
         until(lambda: subscriber.frames, "an event")
         assert subscriber.frames[0]["data"] == {"lock": fence}
-    assert [item["value"] for item in api.pop("q", count=9).json["items"]] == [str(fence)]
+    assert [item["value"] for item in api.pop("q", count=9, lease=0).json["items"]] == [str(fence)]
     expect(send(api, "/queue/push", {"key": "none", "value": ""} | lock), 404, "QUEUE_NOT_FOUND")
 
 

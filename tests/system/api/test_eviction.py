@@ -53,6 +53,19 @@ def test_each_call_of_a_merged_pipeline_evicts_as_it_would_alone(small):
         assert keys(client) == kept
 
 
+def test_a_cas_keeps_evict_and_without_ttl_the_expiry(api):
+    for evict in True, False:
+        expect(api.post("/cache/set", {"key": "k", "value": "0", "ttl": 200, "evict": evict}), 200)
+        for old, fields, ttl in ("0", {}, 200), ("1", {"ttl": 50}, 50):
+            swap = {"key": "k", "old_value": old, "new_value": "1"} | fields
+            expect(api.post("/cache/cas", swap), 200)
+            assert ttl - 40 < api.cache_get("k").json["ttl"] <= ttl
+            assert is_evictable(api, "k") == evict
+    for key, reason in ("k", "differs"), ("none", "missing"):
+        answer = api.post("/cache/cas", {"key": key, "old_value": "", "new_value": "2"})
+        assert expect(answer, 409).json["reason"] == reason
+
+
 def test_touch_and_bump_keep_an_entry_evictable_and_other_writes_do_not(api):
     expect(put(api, "k", path="/cache/setnx"), 200)
     expect(put(api, "k", path="/cache/setnx"), 409)
@@ -62,7 +75,6 @@ def test_touch_and_bump_keep_an_entry_evictable_and_other_writes_do_not(api):
     for path, body in [
         ("/cache/set", {"value": "1"}),
         ("/cache/set", {"value": "1", "evict": False}),
-        ("/cache/cas", {"old_value": "1", "new_value": "2"}),
     ]:
         expect(put(api, "k", exists=True), 200)
         assert is_evictable(api, "k")

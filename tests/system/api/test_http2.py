@@ -282,7 +282,7 @@ def test_a_pop_whose_stream_is_reset_takes_no_item(peer, client):
     peer.send(reset(3))
     peer.catch_up()
     expect(client.push("q", "job"), 200)
-    assert b"job" in expect(client.pop("q", wait=20), 200).body
+    assert b"job" in expect(client.pop("q", wait=20, lease=0), 200).body
 
 
 @pytest.mark.extra

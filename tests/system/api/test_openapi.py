@@ -282,7 +282,8 @@ def test_a_transaction_has_every_call_with_the_body_of_its_path(operations, docu
         if (method, path) == ("POST", "/queue/new"):  # A transaction refuses `topics`.
             shared, own = body(operations[method, path])["allOf"]
             assert calls[path]["allOf"][0] == shared
-            assert openapi.fields(own) == {"topics"} and "topics" not in openapi.fields(calls[path])
+            assert openapi.fields(own) == {"topics", "remove_topics"}
+            assert not openapi.fields(own) & openapi.fields(calls[path])
         elif row.is_call and method == "POST":
             assert calls[path]["allOf"][0] == body(operations[method, path]), path
         elif row.is_call:

@@ -78,7 +78,7 @@ CALLS = [
     call("/queue/peek", "q"),
     *[call("/queue/push", "q", value=value) for value in "vwxyz"],
     call("/queue/push", "q", value="later", delay=600),
-    call("/queue/pop", "q", wait=0),
+    call("/queue/pop", "q", wait=0, lease=0),
     call("/queue/pop", "q", count=2, lease=600),
     call("/queue/peek", "q"),
     call("/queue/length", "q"),
@@ -214,6 +214,19 @@ def refuse_in_every_place(client, writes):
             assert comparable(answer.json) == comparable(single) | {"call": place}
 
 
+@pytest.mark.parametrize(
+    ("path", "field"), [("/atomic/add", "delta"), ("/bump", "value"), ("/cache/bump", "value")]
+)
+def test_a_sum_below_0_refuses_a_transaction_but_no_single_call(api, path, field):
+    take = {"key": "k", field: -5}
+    refusal = expect(api.post("/transaction", {"do": [{"call": path} | take]}), 409)
+    assert refusal.json["reason"] == "below_zero"
+    expect(api.post("/transaction", {"do": [{"call": path, "exact": False} | take]}), 200)
+    expect(api.post(path, take | {"exists": True}), 200)
+    piped = api.post("/pipeline", {"do": [{"call": path, "body": take}] * 2})
+    assert [result["status"] for result in piped.json["results"]] == [200, 200]
+
+
 def test_a_refusal_in_any_place_changes_nothing_and_wakes_nobody(cluster, node):
     token = cluster.create_key("refused")
     client, popper, locker = (node.client(token) for _ in range(3))
@@ -227,7 +240,7 @@ def test_a_refusal_in_any_place_changes_nothing_and_wakes_nobody(cluster, node):
         WatchSocket(node, token, {"key": "a"}) as values,
         WatchSocket(node, token, {"key": "a", "of": "cache"}) as cache,
     ):
-        pop, lock = pool.submit(popper.pop, "q", 25), pool.submit(locker.acquire, "l", wait=25)
+        pop, lock = pool.submit(popper.pop, "q", 25, lease=0), pool.submit(locker.acquire, "l", wait=25)
         wait_for_pops(cluster, 1)
         until(lambda: client.lock_get("l").json["waiting"] == 1, "the acquisition waits")
         refuse_in_every_place(client, writes)

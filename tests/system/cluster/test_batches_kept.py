@@ -36,7 +36,7 @@ def test_a_limit_and_a_cancel_continue_under_the_next_leader(three):
         expect(client.post("/queue/ack", {"key": "q", "ids": [job["id"] for job in first]}), 200)
         expect(write(client, "cancel", "b"), 200)
     with closing(kill_leader(three).client(token)) as client:
-        assert final_job(client)["value"] == "b"
+        assert final_job(client, error="batch: cancelled")["value"] == "b"
         assert progress(client, "b") == ("cancelled", True, 0, 15, 2985)
         assert len({failure["job"] for failure in failures(client, "b")}) == 2985
         assert client.queue_length("reports").json["pushed"] == 1
@@ -81,5 +81,5 @@ def test_a_restored_batch_ends_and_a_restored_limit_holds(cluster, source):
             assert expect(client.pop("q"), 404).json["reason"] == "rate_limit"
             expect(client.queue_new("q", rate_limit=2, rate_per=DAY), 200)
             assert client.pop("q").json["batch"] == "b"
-            assert final_job(client)["value"] == "b"
+            assert final_job(client, error="batch: cancelled")["value"] == "b"
             assert [failure["value"] for failure in failures(client, "b")] == ["removed"]

@@ -335,7 +335,7 @@ def act(client, history, name, node, chance):
             ("queue/push", "q", {"value": value}, lambda: client.push("q", value), "new_length"),
             ("queue/push", "q", {"value": value}, lambda: client.push("q", value), "new_length"),
             ("queue/pop", "q", {}, lambda: client.pop("q"), "value"),
-            ("queue/pop", "q", {}, lambda: client.pop("q", wait=0.3), "value"),
+            ("queue/pop", "q", {}, lambda: client.pop("q", wait=0.3, lease=0), "value"),
             ("queue/length", "q", {}, lambda: client.queue_length("q"), "length"),
             ("queue/peek", "q", {}, lambda: client.queue_peek("q"), "value"),
         ]

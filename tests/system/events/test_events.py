@@ -264,7 +264,7 @@ def test_a_pool_can_make_its_next_call_after_the_end_of_a_stream(shared, root, t
         stream = pool.getresponse()
         assert (stream.status, stream.getheader("Connection")) == (200, "close")
         assert stream.chunked  # so that a client can tell its end from a broken connection
-        expect(root.call("POST", "/admin/api/delete", {"key": doomed}), 200)
+        expect(root.call("POST", "/admin/api/delete", {"key": doomed, "data": True}), 200)
         stream.read()
         pool.request("POST", BASE + "/set", '{"key":"k","value":"v"}', {"Authorization": token})
         assert pool.getresponse().status == 200
@@ -276,7 +276,7 @@ def test_a_deleted_key_and_a_planned_restart_say_why(cluster, node):
         theirs = await subscribe(node, doomed, topic="t")
         ours = await subscribe(node, token, topic="t")
         root = node.root()
-        expect(root.call("POST", "/admin/api/delete", {"key": doomed}), 200)
+        expect(root.call("POST", "/admin/api/delete", {"key": doomed, "data": True}), 200)
         root.close()
         assert await close_code(theirs) == 1008
         with Stream(node, token, topic="t") as stream:

@@ -111,7 +111,7 @@ def test_pings_come_at_most_once_a_second(api, asked):
 @pytest.mark.parametrize("ahead", ["{}", "{}-1"])
 def test_rewind_reports_a_position_that_is_ahead_of_the_log(api, listen, kind, ahead):
     old = expect(api.publish("t", "old"), 200).index
-    subscriber = listen({"topic": "t", "rewind": "true"}, kind, after=ahead.format(old + 1000))
+    subscriber = listen({"topic": "t"}, kind, after=ahead.format(old + 1000))
     new = expect(api.publish("t", "new"), 200).index
     subscriber.wait(2)
     gap = subscriber.frames[0]
@@ -121,7 +121,7 @@ def test_rewind_reports_a_position_that_is_ahead_of_the_log(api, listen, kind, a
 
 def test_rewind_leaves_the_last_position_of_the_log_alone(api, listen):
     last = expect(api.set("k", "of another worker"), 200).index
-    subscriber = listen({"topic": "t", "rewind": "true"}, after=last)
+    subscriber = listen({"topic": "t"}, after=last)
     new = expect(api.publish("t", "new"), 200).index
     subscriber.wait(1)
     assert not subscriber.gaps and subscriber.indexes == [new]
@@ -383,9 +383,9 @@ def test_a_stream_has_an_id_to_resume_with_before_the_first_event(api, listen):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_after_ahead_of_now_nothing_comes_up_to_it(api, listen, kind):
+def test_without_rewind_nothing_comes_up_to_an_after_ahead_of_now(api, listen, kind):
     now = expect(api.publish("t", "now"), 200).index
-    subscriber = listen("t", kind, after=now + 5)
+    subscriber = listen({"topic": "t", "rewind": "false"}, kind, after=now + 5)
     indexes = [expect(api.publish("t", n), 200).index for n in range(12)]
     subscriber.wait_index(indexes[-1])
     assert subscriber.indexes == [index for index in indexes if index > now + 5]

@@ -41,8 +41,13 @@ def failures(client, key, limit=1000):
     return found
 
 
-def final_job(client, queue="reports"):
-    """Leases it. The queue may not exist yet."""
+def final_job(client, queue="reports", error=None):
+    """Leases it. The queue may not exist yet. With `error`, it must first be such a dead letter."""
+    if error:
+        dead = queue + "~dead"
+        (letter,) = until(lambda: client.queue_items(dead).json.get("data"), "the final job dies")
+        assert (letter["error"], letter["from"]) == (error, queue)
+        expect(client.queue_move(dead), 200)
 
     def pop():
         answer = client.pop(queue, wait=5, lease=600)

@@ -271,7 +271,7 @@ class Client:
         return self.post("/admin/api/revoke", {"key": key})
 
     def delete_key(self, key):
-        return self.post("/admin/api/delete", {"key": key})
+        return self.post("/admin/api/delete", {"key": key, "data": True})
 
     def list_keys(self):
         return self.get_path("/admin/api/list")

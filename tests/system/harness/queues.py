@@ -13,13 +13,14 @@ NOTHING_DONE = dict.fromkeys(
 class Popper:
     """A pop in a thread of its own: the answer, and when it came."""
 
-    def __init__(self, client, wait, key="q"):
+    def __init__(self, client, wait, key="q", leases=False):
         self.client, self.answer, self.at = client, None, None
+        self.fields = {} if leases else {"lease": 0}  # with `leases`, that of the queue
         self.thread = threading.Thread(target=self._run, args=(key, wait), daemon=True)
         self.thread.start()
 
     def _run(self, key, wait):
-        self.answer = self.client.pop(key, wait=wait)
+        self.answer = self.client.pop(key, wait=wait, **self.fields)
         self.at = time.monotonic()
 
     def join(self, timeout=30):

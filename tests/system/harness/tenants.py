@@ -24,7 +24,7 @@ class Tenant:
     def token(self, client=None, node=None, expires_in=3600, **fields):
         """A client with a short-lived token of this client's key, or of the owner's."""
         client = client or self.owner
-        answer = client.post("/token", {"expires_in": expires_in} | fields)
+        answer = client.post("/token", {"expires_in": expires_in, "all": True} | fields)
         made = (node or self.node).client(expect(answer, 200).json["token"])
         made.id = client.id
         self.clients.append(made)

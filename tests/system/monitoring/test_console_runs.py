@@ -202,7 +202,7 @@ def test_a_queue_says_how_to_keep_runs_and_its_settings_do_it(console, api, toke
 def test_a_key_that_only_reads_cannot_run_a_job_again(console, api, token):
     expect(api.queue_new("mail", lease=600, keep_runs=3600), 200)
     job = run_job(api, "hello")
-    reader = expect(api.post("/token", {"expires_in": 600, "rights": ["read"]}), 200)
+    reader = expect(api.post("/token", {"expires_in": 600, "rights": ["read"], "all": True}), 200)
     console.sign_in(reader.json["token"])
     console.visit("queues", key="mail", state="runs")
     console.wait_row(Job=job, Outcome="completed")

@@ -150,7 +150,7 @@ def test_a_dead_letter_takes_a_signal_and_a_second_run_has_no_journal(console, a
 def test_a_reader_sees_the_journal_but_cannot_send(console, api):
     expect(api.queue_new("orders"), 200)
     job = begin(api, "orders", "order", pause("#wait 1 approved"))
-    reader = expect(api.post("/token", {"expires_in": 600, "rights": ["read"]}), 200)
+    reader = expect(api.post("/token", {"expires_in": 600, "rights": ["read"], "all": True}), 200)
     console.sign_in(reader.json["token"])
     console.visit("queues", key="orders", job=job)
     console.wait_row(Name="approved", Entry="wait")

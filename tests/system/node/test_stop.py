@@ -17,7 +17,7 @@ def test_requests_that_wait_for_the_cluster_get_503(make_cluster):
     client = node.client(token)
     expect(client.queue_new("jobs"), 200)
     popper, writer, reader, dawdler = sockets = [Raw(node.http_port) for _ in range(4)]
-    popper.send(request("POST", "/queue/pop", token, b'{"key":"jobs","wait":60}'))
+    popper.send(request("POST", "/queue/pop", token, b'{"key":"jobs","wait":60,"lease":0}'))
     with closing(node.root()) as root:
         until(lambda: metrics.read(root).get("stored_items", kind="waiting_pops"), "the pop waits")
     other.kill()

@@ -61,7 +61,7 @@ def test_old_keys_get_ids_and_keep_their_data(situation):
         assert len({row["id"] for row in rows}) == sample.notes["api_keys"]
         [first] = [row for row in rows if row["key_name"] == "tenant"]
         heir = expect(root.create_key("heir", scope=first["scope"]), 200).json["key"]
-        expect(root.delete_key(client.token), 409)
+        expect(root.post("/admin/api/delete", {"scope": first["scope"]}), 409)
         expect(root.post("/admin/api/revoke", {"id": first["id"]}), 200)
     expect(client.get("00000000"), 401)
     with closing(node.client(heir)) as client:

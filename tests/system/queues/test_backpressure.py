@@ -55,6 +55,30 @@ def test_only_the_writes_of_consumers_pass(make_cluster, bound):
         assert expect(client.post("/queue/move", {"key": "dead"}), 200).json["moved"] == 1
 
 
+@pytest.mark.parametrize("bound", ["STORAGE_FULL", "QUOTA_EXCEEDED"])
+def test_a_consumer_stores_its_result_in_a_full_cache(make_cluster, bound):
+    cluster = make_cluster(cache={"maxBytes": "64KiB"}).start()
+    with closing(cluster.tenant("busy")) as client:
+        if bound == "QUOTA_EXCEEDED":
+            limit(cluster.nodes[0], client, cache_bytes=48_000)
+        expect(client.queue_new("q", lease=600), 200)
+        expect(client.push("q", "job"), 200)
+        results = ({"key": f"result/{n}", "value": "x" * 1000} for n in itertools.count())
+        while client.post("/cache/set", next(results)).status == 200:
+            pass
+        for path in "/cache/set", "/cache/setnx":
+            entry = next(results)
+            expect(client.post(path, entry), 507, bound)
+            expect(client.post(path, entry | {"follow_up": True}), 200)
+        expect(client.post("/cache/setnx", entry | {"follow_up": True}), 409)
+        ack = {"call": "/queue/ack", "key": "q", "id": client.pop("q").json["id"]}
+        expect(
+            client.post("/transaction", {"do": [{"call": "/cache/set"} | next(results), ack]}), 200
+        )
+        more = (client.post("/cache/set", entry | {"follow_up": True}) for entry in results)
+        expect(next(answer for answer in itertools.islice(more, 300) if answer.status != 200), 507)
+
+
 @pytest.mark.extra
 def test_a_backlog_whose_jobs_multiply_is_drained_beside_a_producer(make_cluster):
     cluster = make_cluster(3, cache={"maxBytes": "64KiB"}, limits=PATIENT).start()

@@ -45,7 +45,7 @@ def test_each_part_is_counted_once_and_each_failure_has_its_reason(api):
     expect(api.pop("reports"), 404, "QUEUE_EMPTY")
 
     expect(write(api, "seal", "b"), 200)
-    assert final_job(api)["value"] == "b"
+    assert final_job(api, error="batch: 4 failed")["value"] == "b"
     assert [(f["error"], f["job"]) for f in failures(api, "b", limit=3)] == list(jobs.items())
     expect(api.queue_move("dead"), 200)
     expect(api.pop("q", lease=0), 200)
@@ -78,7 +78,7 @@ def test_a_cancel_removes_only_its_parts_and_keeps_little_of_them(api):
     expect(api.push("q", "stranger", order_key="k"), 200)
     assert expect(write(api, "cancel", "b"), 200).json["cancelled"] is True
     assert expect(api.push("q", "late", batch="b"), 409).json["reason"] == "cancelled"
-    final_job(api)
+    final_job(api, error="batch: cancelled")
     assert progress(api, "b") == ("cancelled", True, 0, 0, 2)
     kept = [(f["value"], f["bytes"], f["error"]) for f in failures(api, "b")]
     assert kept == [("x" * 64, 100, "cancelled"), ("€" * 21, 300, "cancelled")]
@@ -94,9 +94,17 @@ def test_a_failure_keeps_the_beginning_of_any_bytes(api):
     assert base64.b64decode(failure["value"]) == value[:1024] and failure["bytes"] == 1280
 
 
+def test_always_runs_the_final_job_of_an_incomplete_batch(api):
+    begin(api, "c", always=True)
+    expect(write(api, "cancel", "c"), 200)
+    assert final_job(api)["value"] == "c"
+    shown = {row["key"]: row.get("always") for row in api.get_path("/queue/batch/list").data}
+    assert shown == {"b": None, "c": True}
+
+
 def test_a_batch_without_a_seal_is_abandoned(api):
     begin(api, "c", seal_after=0.05)
-    assert final_job(api)["value"] == "c"
+    assert final_job(api, error="batch: abandoned")["value"] == "c"
     assert progress(api, "c") == ("abandoned", True, 0, 0, 0)
 
 
@@ -216,7 +224,7 @@ def test_a_key_with_a_prefix_reaches_nothing_outside_it(node):
         part(wide, "v", "a:q", "a:own")
         assert len(a.get_path("/queue/batch/parts", key="a:own").data) == 1
         expect(write(a, "cancel", "a:own"), 200)
-        assert final_job(a, "a:r")["value"] == "a:own"
+        assert final_job(a, "a:r", "batch: cancelled")["value"] == "a:own"
         assert len(failures(a, "a:own")) == 1
 
 
@@ -238,9 +246,12 @@ def test_a_batch_ends_however_full_the_memory_is(make_cluster, full):
         expect(api.nack("q", api.pop("q").json["id"], dead=True), 200)
         for verb in "seal", "cancel":
             expect(write(api, verb, "b"), 200)
-        assert final_job(api)["value"] == "b" and len(failures(api, "b")) == 3
+        assert (
+            final_job(api, error="batch: cancelled")["value"] == "b"
+            and len(failures(api, "b")) == 3
+        )
         expect(write(api, "delete", "b"), 200)
-        for queue in "q", "dead", "reports":
+        for queue in "q", "dead", "reports", "reports~dead":
             expect(api.queue_delete(queue), 200)
         expect(api.queue_purge("filler"), 200)
         assert use(api, "queue_bytes") == before

@@ -80,14 +80,39 @@ def test_a_job_has_what_a_subscriber_gets(shared, token, api):
 def test_a_waiting_pop_gets_the_job(shared, token, api):
     group(api, "q", "t", lease=60)
     with closing(shared.client(token)) as other:
-        popper = Popper(other, 30)
+        popper = Popper(other, 30, leases=True)
         expect(api.publish("t", 1), 200)
         popped = expect(popper.join(), 200).json
     assert json.loads(popped["value"]) == EVENT
     expect(api.ack("q", popped["id"]), 200)
 
 
-def test_topics_last_until_they_are_replaced_or_the_queue_is_deleted(shared, api):
+def test_topics_are_added_and_removed_by_name_up_to_16(api):
+    names = [f"t{i}" for i in range(16)]
+    group(api, "q", *names[:10], names[0])
+    group(api, "q", *names[5:])
+    assert "16 topics" in expect(api.queue_new("q", topics=["new"], lease=5), 400).json["message"]
+    expect(api.queue_new("q", remove_topics=[]), 200)
+    assert listed(api) == {"q": names} and "lease" not in api.get_path("/queue/list").data[0]
+    expect(api.queue_new("q", topics=["new"], remove_topics=["new"]), 400)
+    group(api, "q", "new", remove_topics=["t0", "unknown"])
+    for topic in "t0", "t1", "new":
+        expect(api.publish(topic, 1), 200)
+    assert [job["topic"] for job in jobs(api)] == ["t1", "new"]
+    expect(together(api, {"call": "/queue/new", "key": "q", "remove_topics": ["new"]}), 400)
+    expect(api.queue_new("q", remove_topics=[*names[1:], "new"]), 200)
+    assert listed(api) == {"q": None}
+
+
+def test_the_wildcards_of_other_brokers_are_refused(api):
+    for topic in "a.*.b", "**", "*a", ">", "a.>", "a.#", "#.a", "a/+/b", "a:+":
+        refusal = expect(api.queue_new("q", topics=["fine", topic]), 400)
+        assert f"'{topic}'" in refusal.json["message"]
+    assert listed(api) == {}
+    group(api, "q", "c++", "a.#1", "a>b", "a.#*", remove_topics=["a.>"])
+
+
+def test_topics_last_until_they_are_removed_or_the_queue_is_deleted(shared, api):
     def is_plain(topic):
         before = metric(shared, "transactions_shared_total")
         expect(together(api, PUBLISH | {"topic": topic}), 200)
@@ -100,10 +125,12 @@ def test_topics_last_until_they_are_replaced_or_the_queue_is_deleted(shared, api
     expect(api.post("/events/purge", {}), 200)
     assert (is_plain("a"), is_plain("b")) == (False, True)
     group(api, "q", "b")
+    assert (is_plain("a"), is_plain("b")) == (False, False)
+    expect(api.queue_new("q", remove_topics=["a"]), 200)
     assert (is_plain("a"), is_plain("b")) == (True, False)
     group(api, "q")
     assert is_plain("b") and listed(api) == {"q": None}
-    assert [job["topic"] for job in jobs(api)] == ["a", "b"]
+    assert [job["topic"] for job in jobs(api)] == ["a", "a", "b", "b"]
     delete = {"call": "/queue/delete", "key": "q"}
     for write in (("/queue/delete", {"key": "q"}), ("/transaction", {"do": [delete]})):
         group(api, "q", "a")
@@ -325,5 +352,7 @@ def test_a_write_that_comes_too_late_for_its_form_is_proposed_again(make_cluster
             answer.result()
     with closing(node.client(token)) as api:
         assert (listed(api), api.get("n").data) == ({"q": ["t"]}, "1")
-        values = [json.loads(item["value"]) for item in api.pop("q", count=10).json["items"]]
+        values = [
+            json.loads(item["value"]) for item in api.pop("q", count=10, lease=0).json["items"]
+        ]
         assert sorted(str(job["data"]) for job in values) == [*"11234", large["data"]]

@@ -99,20 +99,53 @@ def test_a_nack_after_the_end_of_the_lease_delays_the_item(jobs, is_call):
     expect(jobs.pop("q"), 404, "QUEUE_EMPTY")
 
 
+def test_a_pop_that_waits_or_counts_must_name_a_lease_unless_its_queue_does(api):
+    expect(api.queue_new("q"), 200)
+    for value in "abcde":
+        expect(api.push("q", value), 200)
+    for fields in {"wait": 0}, {"wait": 5}, {"count": 1}, {"count": 2, "consumer": "c"}:
+        assert '"lease":0' in expect(api.post("/queue/pop", {"key": "q"} | fields), 400).json["message"]
+    assert lengths(api) == (5, 0, 0)
+    expect(api.pop("q"), 200)
+    expect(api.pop("q", wait=5, lease=0), 200)
+    expect(api.post("/transaction", {"do": [{"call": "/queue/pop", "key": "q", "count": 1}]}), 200)
+    expect(api.queue_new("q", lease=600), 200)
+    expect(api.pop("q", wait=5), 200)
+    assert lengths(api) == (1, 1, 0)
+
+
+def test_the_default_dead_letter_queue_shows_once_it_exists(api):
+    def shown():
+        row = api.get_path("/queue/list").data[0]
+        return row.get("dead"), row.get("dead_is_default"), row.get("dead_length")
+
+    expect(api.queue_new("q", lease=600, dead="named"), 200)
+    expect(api.queue_delete("named"), 200)
+    assert shown() == ("named", None, 0)
+    expect(api.queue_new("q", no_dead=True, max_attempts=1), 200)
+    assert shown() == (None, None, None)
+    job = api.push("q", "v").json["job"]
+    expect(api.nack("q", api.pop("q").json["id"]), 200)
+    assert shown() == ("q~dead", True, 1)
+    expect(api.post("/queue/signal", {"key": "q", "job": job, "signal": "s", "value": "1"}), 200)
+    expect(api.queue_move("q~dead"), 200)
+    assert len(api.pop("q").json["journal"]) == 1
+
+
 def test_a_pop_that_names_a_count_has_items(jobs):
     values = ["a", "b", "\0" * 150_000, "d", "e"]
     push_all(jobs, values)
     assert "items" not in expect(jobs.pop("q"), 200).json
     call = {"call": "/queue/pop", "key": "q", "count": 1, "lease": 30}
     answers = [
-        jobs.pop("q", count=1).json,
+        jobs.pop("q", count=1, lease=0).json,
         jobs.pop("q", count=1, lease=30).json,
         jobs.post("/transaction", {"do": [call]}).json["results"][0],
     ]
     for answer, value in zip(answers, values[1:]):
         [item] = answer.pop("items")
         assert answer == {"key": "q"} | item and item["value"] == value
-    assert list(jobs.pop("q", count=2).json) == ["key", "items"]
+    assert list(jobs.pop("q", count=2, lease=0).json) == ["key", "items"]
 
 
 def test_many_at_once(jobs):
@@ -124,10 +157,10 @@ def test_many_at_once(jobs):
     assert expect(jobs.pop("q", lease=30, count=1), 200).json["value"] == "b"
     assert expect(jobs.ack("q", ids), 200).json["lost"] == [ids[1]]
     assert lengths(jobs) == (2, 1, 0)
-    answer = expect(jobs.pop("q", count=1000), 200).json
+    answer = expect(jobs.pop("q", count=1000, lease=0), 200).json
     assert [item["value"] for item in answer["items"]] == ["d", "e"]
     assert set(answer["items"][0]) == {"value", "index"}
-    expect(jobs.pop("q", count=10), 404, "QUEUE_EMPTY")
+    expect(jobs.pop("q", count=10, lease=0), 404, "QUEUE_EMPTY")
 
 
 def test_settings_of_a_queue_and_items_that_fail_too_often(jobs):
@@ -152,7 +185,7 @@ def test_settings_of_a_queue_and_items_that_fail_too_often(jobs):
     [
         ("/queue/new", {"lease": -1}),
         ("/queue/new", {"lease": 86401}),
-        ("/queue/new", {"max_attempts": 3}),
+        ("/queue/new", {"max_attempts": 3, "key": "k" * 476}),
         ("/queue/new", {"max_attempts": 1.5, "dead": "d"}),
         ("/queue/new", {"dead": "q"}),
         ("/queue/new", {"dead": ""}),
@@ -259,7 +292,7 @@ def test_delayed_items_come_at_their_time_and_in_its_order(jobs):
     expect(jobs.push("q", "late", delay=0.4), 200)
     expect(jobs.push("q", "later", delay=0.5), 200)
     for value, delay in (("now", 0), ("late", 0.4), ("later", 0.5)):
-        assert expect(jobs.pop("q", wait=30), 200).json["value"] == value
+        assert expect(jobs.pop("q", wait=30, lease=0), 200).json["value"] == value
         assert time.monotonic() - begun >= delay - 0.001  # cluster time counts whole ms
     assert lengths(jobs) == (0, 0, 1)
 

@@ -427,7 +427,7 @@ def test_a_node_that_joins_from_a_snapshot_has_the_journals_and_serves_a_waiting
     node = join_from_snapshot(cluster)
     with closing(node.client(token)) as client, closing(node.client(token)) as other:
         expect_journals(client, "kept", waiting)
-        popper = Popper(other, 30)
+        popper = Popper(other, 30, leases=True)
         wait_for_pops(cluster, 1)
         expect(signal(client, job), 200)
         assert expect(popper.join(), 200).json["journal"] == [STEP, SIGNAL]

@@ -140,7 +140,7 @@ def test_a_free_place_goes_to_a_waiter(shared_cluster: Cluster, jobs: Client) ->
     for value in "abcd":
         expect(jobs.push("q", value), 200)
     first, _ = jobs.pop("q", count=9).json["items"]
-    popper = Popper(shared_cluster.nodes[0].client(jobs.token), 30)
+    popper = Popper(shared_cluster.nodes[0].client(jobs.token), 30, leases=True)
     wait_for_pops(shared_cluster, 1)
     assert jobs.queue_peek("q").json["value"] == "c"
     expect(jobs.ack("q", first["id"]), 200)

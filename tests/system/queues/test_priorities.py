@@ -57,7 +57,7 @@ def test_a_higher_priority_comes_first(jobs, send):
 
 
 def test_a_job_keeps_its_priority(shared_cluster, jobs):
-    popper = Popper(shared_cluster.nodes[0].client(jobs.token), 30)
+    popper = Popper(shared_cluster.nodes[0].client(jobs.token), 30, leases=True)
     wait_for_pops(shared_cluster, 1)
     job = push(jobs, "urgent", priority=3, delay=0.01)["job"]
     popped = result(popper.join())
@@ -153,10 +153,10 @@ def test_a_dead_nack_needs_no_max_attempts(jobs, send):
     expect(send(jobs, "/queue/nack", {"key": "q", "id": ids[0], "dead": True}), 409, "LEASE_LOST")
 
     nack = {"key": "dead", "id": result(jobs.pop("dead", lease=LONG))["id"], "dead": True}
-    assert expect(send(jobs, "/queue/nack", nack), 409, "CONFLICT").json["reason"] == "no_dead"
-    assert lengths(jobs, "dead") == (2, 1, 0)
     result(send(jobs, "/queue/nack", nack | {"dead": False}))
     assert lengths(jobs, "dead") == (3, 0, 0)
+    result(send(jobs, "/queue/nack", nack))
+    assert (lengths(jobs, "dead"), lengths(jobs, "dead~dead")) == ((2, 0, 0), (1, 0, 0))
 
 
 # ---- a move to the same queue

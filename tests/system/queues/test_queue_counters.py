@@ -62,7 +62,7 @@ def test_all_nodes_show_the_same_counters(make_cluster, tmp_path):
         expect(client.push("q", "v"), 200)
         for settle in client.nack, client.nack, client.ack:
             expect(settle("q", client.pop("q").json["id"]), 200)
-        popper = Popper(worker, 60)
+        popper = Popper(worker, 60, leases=True)
         until(lambda: client.queue_length("q").json["waiting"], "the pop waits")
         wanted = {"pushed_total": 1, "completed_total": 1, "failed_total": 2, "waiting_pops": 1}
         wanted["run_seconds_total"] = client.queue_length("q").json["run_seconds"]
@@ -91,7 +91,7 @@ def test_they_continue_after_a_restore(cluster, make_cluster):
         for settle in client.nack, client.ack:
             expect(settle("q", client.pop("q").json["id"]), 200)
         with closing(cluster.nodes[0].client(token)) as worker:
-            popper = Popper(worker, 60)
+            popper = Popper(worker, 60, leases=True)
             until(lambda: client.queue_length("q").json["waiting"], "the pop waits")
             before, backup = client.queue_length("q").json, back_up(cluster.nodes[0])
             expect(client.push("q", "v"), 200)

@@ -31,7 +31,7 @@ def test_a_limit_holds_ready_jobs_back_until_it_is_raised(api, shared, token):
     assert reason(api) is None and all("resumes_in" not in state for state in states(api))
     expect(api.push("q", "c"), 200)
     assert reason(api) == "rate_limit"
-    assert expect(api.pop("q", wait=0.05), 404).json["reason"] == "rate_limit"
+    assert expect(api.pop("q", wait=0.05, lease=0), 404).json["reason"] == "rate_limit"
     assert api.queue_peek("q").json["value"] == "c"
     for state in states(api):
         assert DAY - 600 < state["resumes_in"] <= DAY
@@ -65,7 +65,7 @@ def test_pause_for_ends_by_itself_or_with_a_resume(api):
     expect(api.queue_new("q", paused=True), 200)
     assert all("resumes_in" not in state for state in states(api))
     expect(api.queue_new("q", paused=False, pause_for=0.2), 200)
-    expect(api.pop("q", wait=30), 200)
+    expect(api.pop("q", wait=30, lease=0), 200)
 
 
 @pytest.mark.parametrize(

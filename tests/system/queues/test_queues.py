@@ -179,7 +179,7 @@ class PatientPopper(Popper):
 def test_an_item_that_is_there_is_had_without_waiting(queue):
     expect(queue.push("q", "item"), 200)
     begun = time.monotonic()
-    assert expect(queue.pop("q", wait=30), 200).json["value"] == "item"
+    assert expect(queue.pop("q", wait=30, lease=0), 200).json["value"] == "item"
     assert time.monotonic() - begun < 5
 
 
@@ -188,7 +188,7 @@ def test_a_push_feeds_the_pop_that_waits(make_cluster):
     cluster = make_cluster(gateway={"processes": 1}).start()
     with closing(cluster.tenant("tenant")) as queue, Raw(cluster.nodes[0].http_port) as popper:
         expect(queue.queue_new("q"), 200)
-        popper.send(request("POST", "/queue/pop", queue.token, b'{"key": "q", "wait": 30}'))
+        popper.send(request("POST", "/queue/pop", queue.token, b'{"key": "q", "wait": 30,"lease":0}'))
         wait_for_pops(cluster, 1)
         pushed = expect(queue.push("q", "item"), 200)
         expect(queue.queue_new("later"), 200)
@@ -276,7 +276,7 @@ def test_who_waits_long_goes_on_waiting_while_others_pop_more_than_a_worker_may_
 
 
 def test_a_client_that_leaves_takes_no_item_with_it(shared, shared_cluster, queue, token):
-    body = b'{"key":"q","wait":30}'
+    body = b'{"key":"q","wait":30,"lease":0}'
     for how in ("close", "reset"):
         raw = socket.create_connection(("127.0.0.1", shared.http_port))
         raw.sendall(
@@ -298,7 +298,7 @@ def test_a_client_that_leaves_with_a_pipelined_request_is_noticed_too(
     shared, shared_cluster, queue, token
 ):
     head = b" HTTP/1.1\r\nHost: x\r\nAuthorization: " + token.encode() + b"\r\n"
-    body = b'{"key":"q","wait":30}'
+    body = b'{"key":"q","wait":30,"lease":0}'
     raw = socket.create_connection(("127.0.0.1", shared.http_port))
     raw.sendall(
         b"POST /db/api/v1/queue/pop" + head + b"Content-Length: %d\r\n\r\n" % len(body) + body
@@ -358,7 +358,7 @@ def test_a_killed_gateways_pops_swallow_nothing(cluster, node):
     client = node.client(token)
     expect(client.queue_new("q"), 200)
     raw = socket.create_connection(("127.0.0.1", node.http_port))
-    body = b'{"key":"q","wait":60}'
+    body = b'{"key":"q","wait":60,"lease":0}'
     raw.sendall(
         b"POST /db/api/v1/queue/pop HTTP/1.1\r\nHost: x\r\nAuthorization: "
         + token.encode()
@@ -421,7 +421,7 @@ def test_what_a_deleted_api_key_had_is_gone(cluster, node):
     expect(client.push("q", "item"), 200)
     expect(client.cache_set("key", "value", 600), 200)
     root = node.root()
-    expect(root.post("/admin/api/delete", {"key": token}), 200)
+    expect(root.post("/admin/api/delete", {"key": token, "data": True}), 200)
     expect(client.pop("q"), 401, "AUTHENTICATION_FAILED")
     expect(client.cache_get("key"), 401, "AUTHENTICATION_FAILED")
     expect(client.push("q", "more"), 401, "AUTHENTICATION_FAILED")

@@ -380,7 +380,7 @@ def test_a_waiting_pop_outlasts_a_purge_and_is_served_at_the_resume(jobs, shared
     expect(jobs.queue_new("q", paused=True), 200)
     push(jobs, "a")
     wait_for_pops(shared_cluster, 0)
-    popper = Popper(shared.client(jobs.token), 25)
+    popper = Popper(shared.client(jobs.token), 25, leases=True)
     wait_for_pops(shared_cluster, 1)
     expect(jobs.queue_purge("q"), 200)
     [job] = push(jobs, "b")

@@ -132,7 +132,7 @@ def test_an_idle_node_logs_the_rest_of_the_deleted_jobs_after_a_minute(cluster, 
     [(name, {"order_key": wrong}) for name in ("pop", "new") for wrong in ("k", 7)]
     + [("new", {"max_length": wrong}) for wrong in (-1, 1.5, "9", True)]
     + [("new", {"expire_after": wrong}) for wrong in (-1, 0.5, "9", 400 * 86400 + 1)]
-    + [("new", {"no_dead": True, "dead": "d"}), ("new", {"no_dead": True, "max_attempts": 3})]
+    + [("new", {"no_dead": True, "dead": "d"})]
     + [("new", {"no_dead": "yes"}), ("new", {"dead": ""})],
 )
 @both_ways

@@ -76,12 +76,29 @@ def test_the_data_outlives_its_last_key(tenant):
     expect(tenant.root.create_key("late", scope=tenant.scope), 404)
 
 
+def test_a_key_inherits_from_the_key_that_names_its_scope(tenant):
+    def restrictions(scope, **named):
+        row = tenant.row(tenant.use(tenant.root.create_key("new", scope=scope, **named)))
+        return row["rights"], row["prefix"], row["expires_at"]
+
+    old = tenant.key(rights=["read"], prefix="public/", expires_in=600)
+    end, everything = tenant.row(old)["expires_at"], tenant.row(tenant.owner)["rights"]
+    assert restrictions(old.id) == restrictions(tenant.alias(old).id) == (["read"], "public/", end)
+    assert restrictions(old.id, rights=everything, prefix="p") == (everything, "p", end)
+    assert restrictions(old.id, expires_in=9000)[2] > end
+    assert restrictions(tenant.scope) == (everything, "", None)
+
+
 @pytest.mark.parametrize("by", ["key", "id", "scope"])
 def test_shared_data_is_deleted_only_on_purpose(tenant, by):
     other = tenant.key()
     named = {by: {"key": other.token, "id": other.id, "scope": tenant.scope}[by]}
-    expect(delete(tenant, **named), 409, "CONFLICT")
     expect(other.set("k", "v"), 200)
+    answer = expect(delete(tenant, **named), {"key": 200, "id": 400, "scope": 409}[by])
+    assert other.ping().status == (401 if by == "key" else 200) and tenant.owner.get("k").data == "v"
+    if by == "key":
+        assert answer.json["data_kept"] is True
+        named = {by: tenant.owner.token}
     expect(delete(tenant, **named, data=True), 200)
     assert [client.get("k").status for client in (tenant.owner, other)] == [401, 401]
     assert tenant.rows() == []
@@ -191,7 +208,6 @@ def test_aliases_are_bounded_and_end_with_their_key(tenant):
     owner = tenant.owner
     first, second, *rest = (tenant.alias(owner) for _ in range(100))
     expect(owner.get_path("/alias/set"), 409)
-    expect(delete(tenant, id=first.id), 409)
     for name in (first.id, second.token):
         expect(owner.post("/alias/delete", {"alias": name}), 200)
     assert owner.get_path("/alias/list").json["aliases"] == sorted(alias.id for alias in rest)

@@ -74,7 +74,10 @@ def test_the_life_of_a_tenant(node):
         check("/admin/api/revoke", {"id": second}, scope=scope, target=second)
         check("/admin/api/delete", {"id": first, "data": True}, scope=scope, target=first)
         assert (
-            audited(node, lambda: expect(root.post("/admin/api/delete", {"id": first}), 404))[1]
+            audited(
+                node,
+                lambda: expect(root.post("/admin/api/delete", {"id": first, "data": True}), 404),
+            )[1]
             == []
         )
         assert audited(node, lambda: root.get_path("/admin/backup"))[1] == [

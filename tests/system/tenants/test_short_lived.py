@@ -26,7 +26,7 @@ END = "in/end"
 
 
 def mint(client, **fields):
-    return client.post("/token", {"expires_in": 60} | fields)
+    return client.post("/token", {"expires_in": 60, "all": True} | fields)
 
 
 def seconds_left(answer):
@@ -72,6 +72,10 @@ def test_a_mistake_gets_400_that_names_its_field(api, fields):
 
 def test_the_lifetime_is_required_and_the_query_restricts_nothing(api, root):
     expect(api.post("/token", {}), 400)
+    for asked in {}, {"rights": ["read"]}, {"prefix": "p"}, {"subject": "ada"}:
+        assert '"all":true' in expect(mint(api, all=False, **asked), 400).json["message"]
+    for asked in {"topics": ["t"]}, {"rights": ["read"], "prefix": "p"}:
+        expect(mint(api, all=False, **asked), 200)
     for parameter in ("prefix=a", "x=1", "consistency=stale&x"):
         expect(api.post(f"/token?{parameter}", {"expires_in": 60}), 400)
     expect(mint(root), 403)

@@ -48,7 +48,7 @@ struct model_job {
     uint64_t popped_index;
     bool has_signal, has_progress;
     bool has_ended; /* a list has shown it without its lease */
-    bool is_postponed, may_be_postponed;
+    bool is_postponed, may_be_postponed, was_nacked;
 };
 
 struct journaling_tally journaling_met;
@@ -135,7 +135,10 @@ static struct model_job *note_step(const struct command *step, int error, struct
 {
     struct model_job *job = job_of_lease(step);
     const bool repeats = job != NULL && (job->identities & identity_of(step->journal_entry)) != 0;
-    if (error == E_QUEUE_NOT_FOUND || (error == 0 && detail.len > sizeof(uint64_t))) {
+    const bool is_lost =
+        error == E_QUEUE_NOT_FOUND || (error == 0 && detail.len > sizeof(uint64_t));
+    EXPECT(is_lost || job == NULL || !job->was_nacked);
+    if (is_lost) {
         EXPECT(job == NULL || job->before.state != QUEUE_LEASED);
         journaling_met.lost_steps++;
         return NULL;
@@ -161,8 +164,10 @@ static struct model_job *job_of_signal(const struct command *signal)
     EXPECT(queue_get(begin_reading(NULL, NULL), cacheq.queues, &signal->scope, signal->key,
                      &queue) == 0);
     end_reading();
-    const struct slice dead =
-        queue.dead_len > 0 ? slice_of(queue.dead, queue.dead_len) : signal->key;
+    const struct slice dead = queue.dead_len > 0 ? slice_of(queue.dead, queue.dead_len)
+                              : place_of(signal) % PROMISES_NAMES == 0
+                                  ? slice_text(promises_queues[1])
+                                  : signal->key;
     EACH_JOB (job) {
         if (job->before.exists && job_id_equal(&job->id, &id) &&
             (job->before.place == place_of(signal) ||
@@ -204,7 +209,7 @@ static void judge_items(bool is_plain, struct slice detail)
         job->lease = item;
         job->popped_index = last_index;
         job->has_signal = job->has_progress = job->has_ended = false;
-        job->is_postponed = job->may_be_postponed = false;
+        job->is_postponed = job->may_be_postponed = job->was_nacked = false;
         journaling_met.popped += item.journal.len > 0;
     }
 }
@@ -298,6 +303,7 @@ static void judge_nack(struct model_job *job, const struct model_job *old,
     judge_attempts(job, old, !refunds);
     if (job->popped_index == last_index)
         return;
+    job->was_nacked = true;
     job->may_be_postponed |= refunds || old->has_ended;
     if (!refunds || nack->delay_ms == 0)
         return;

@@ -12,7 +12,8 @@
             cr_assert_fail("seed %u, index %u: %s", model.seed, (unsigned)last_index, #condition); \
     } while (0)
 
-const char *const promises_queues[] = {"a", "b", "c, whose name is too long for its dead letters"};
+const char *const promises_queues[] = {"a", "a~dead",
+                                       "c, whose name is too long for its dead letters"};
 const char *const promises_batches[] = {"a", "second", "third"};
 struct promises_tally promises_met;
 void (*promises_observer)(const struct command *calls, unsigned count, int error);
@@ -26,7 +27,7 @@ struct model_queue {
 };
 
 struct model_batch {
-    bool exists, is_sealed, is_cancelled, has_ended;
+    bool exists, is_sealed, is_cancelled, has_ended, always;
     uint64_t seal_ms;
     unsigned open, succeeded, failed;
 };
@@ -272,7 +273,8 @@ static void note_batch(const struct command *command, struct slice detail)
     struct model_batch *batch = batch_of(command);
     if (command->operation == COMMAND_BATCH_NEW) {
         EXPECT(!batch->exists);
-        *batch = (struct model_batch){.exists = true, .seal_ms = now_ms + command->seal_ms};
+        *batch = (struct model_batch){
+            .exists = true, .always = command->always, .seal_ms = now_ms + command->seal_ms};
     }
     batch->is_sealed |= command->operation == COMMAND_BATCH_SEAL && !batch->has_ended;
     batch->is_cancelled |= command->operation == COMMAND_BATCH_CANCEL && !batch->has_ended;
@@ -358,8 +360,9 @@ static void find_departures(const struct command *call, MDB_txn *txn)
             continue;
         const bool is_moved = call->operation == COMMAND_QUEUE_MOVE && queue_of(call) == job->queue;
         const bool is_cancelled = call->operation == COMMAND_QUEUE_WAKE && job->batch->is_cancelled;
+        const bool may_die = queue.max_attempts != 0 || call->operation == COMMAND_QUEUE_NACK_DEAD;
         const unsigned reasons = (unsigned)(queue.expire_ms != 0) << DEPARTURE_EXPIRED |
-                                 (unsigned)(queue.dead_len > 0) << DEPARTURE_DEAD |
+                                 (unsigned)may_die << DEPARTURE_DEAD |
                                  (unsigned)is_moved << DEPARTURE_MOVED |
                                  (unsigned)is_cancelled << DEPARTURE_CANCELLED;
         EXPECT(reasons != 0);
@@ -431,10 +434,10 @@ static bool count_batch(const struct batch_view *, void *count)
 
 struct final_jobs {
     const struct scope *tenant;
-    unsigned count;
+    bool are_dead;
 };
 
-/* Implements queue_job_fn, for the jobs in PROMISES_THEN. */
+/* Implements queue_job_fn, for the jobs in PROMISES_THEN and its dead-letter queue. */
 static bool note_final_job(const struct queue_job *job, void *arg)
 {
     struct final_jobs *found = arg;
@@ -442,8 +445,26 @@ static bool note_final_job(const struct queue_job *job, void *arg)
         &model.batches[promises_place(promises_batches, found->tenant, job->item.data)];
     EXPECT(batch->exists && !batch->has_ended && !is_filling(batch) && batch->open == 0);
     batch->has_ended = true;
-    found->count++;
+    const bool is_complete = batch->is_sealed && !batch->is_cancelled && batch->failed == 0;
+    EXPECT(found->are_dead == (!is_complete && !batch->always));
+    promises_met.dead_finals += found->are_dead;
     return true;
+}
+
+/* Deletes the queues that the server has created by itself, and the model lacks. */
+static void delete_strangers(const struct scope *tenant)
+{
+    static const char *const names[] = {PROMISES_THEN, PROMISES_THEN "~dead", "a~dead~dead",
+                                        "c, whose name is too long for its dead letters~dead"};
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        const struct command delete = {COMMAND_QUEUE_DELETE, *tenant, .key = slice_text(names[i])};
+        struct queue_view queue;
+        const int error =
+            queue_get(begin_reading(NULL, NULL), cacheq.queues, tenant, delete.key, &queue);
+        end_reading();
+        if (error == 0 && queue_job_count(&queue) > 0)
+            EXPECT(apply(&delete) == 0);
+    }
 }
 
 /* Judges the batches of the tenant whose places begin here. */
@@ -456,10 +477,14 @@ static void judge_batches(unsigned first)
     MDB_txn *txn = begin_reading(NULL, NULL);
     struct queue_view then;
     struct batch_view shown;
-    struct final_jobs final_jobs = {tenant, 0};
     unsigned in_list = 0, existing = 0;
-    if (queue_get(txn, cacheq.queues, tenant, slice_text(PROMISES_THEN), &then) == 0)
-        EXPECT(queue_scan_by_arrival(applier.map, txn, &then, 0, note_final_job, &final_jobs) == 0);
+    for (unsigned i = 0; i < 2; i++) {
+        struct final_jobs final_jobs = {tenant, i == 1};
+        const char *name = final_jobs.are_dead ? PROMISES_THEN "~dead" : PROMISES_THEN;
+        if (queue_get(txn, cacheq.queues, tenant, slice_text(name), &then) == 0)
+            EXPECT(queue_scan_by_arrival(applier.map, txn, &then, 0, note_final_job, &final_jobs) ==
+                   0);
+    }
     for (unsigned i = 0; i < PROMISES_NAMES; i++) {
         const struct model_batch *batch = &batches[i];
         const int error =
@@ -479,9 +504,7 @@ static void judge_batches(unsigned first)
     EXPECT(batch_scan(applier.map, txn, tenant, all, all, count_batch, &in_list) == 0);
     EXPECT(in_list == existing);
     end_reading();
-    const struct command delete = {COMMAND_QUEUE_DELETE, *tenant, .key = slice_text(PROMISES_THEN)};
-    if (final_jobs.count > 0) /* so the next batch has to create it again */
-        EXPECT(apply(&delete) == 0);
+    delete_strangers(tenant);
 }
 
 /* ---- entries ---- */

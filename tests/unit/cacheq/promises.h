@@ -7,7 +7,8 @@
 #include "shm/records/queue_batches.h"
 #include "steering.h"
 
-/* Names of queues, and of batches. `scope` and `other_scope` use the same. */
+/* Names of queues, and of batches. `scope` and `other_scope` use the same. The second queue is the
+ * default dead-letter queue of the first. Those of the others are emptied after each entry. */
 #define PROMISES_NAMES 3
 #define PROMISES_JOBS 4000 /* pushes of one workload; it has no more entries either */
 #define PROMISES_THEN "final"
@@ -22,7 +23,7 @@ struct slice promises_name(const char *const *names, size_t place);
 
 struct promises_tally { /* what the workloads have met */
     unsigned departures[DEPARTURE_CANCELLED + 1], ends[BATCH_CANCELLED + 1];
-    unsigned held_back, woken, full;
+    unsigned held_back, woken, full, dead_finals;
     unsigned late_cancels, orphans; /* the latter: open parts of cancelled and deleted batches */
 };
 extern struct promises_tally promises_met;

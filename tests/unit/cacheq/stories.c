@@ -261,6 +261,8 @@ static struct model_queue *judge_departure(struct model_job *job, const struct c
         EXPECT(is_nack_of(call, job) || slice_equal(run->error, slice_text("lease ended")));
         judge_attempt(job, run);
         job->origin = job->queue;
+        if (job->queue->dead == NULL && (job->queue - model.queues) % PROMISES_NAMES == 0)
+            return job->queue + 1; /* the default one */
         return job->queue->dead;
     case DEPARTURE_EXPIRED:
         EXPECT(!job->is_running && job->queue->expires);

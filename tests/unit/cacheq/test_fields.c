@@ -33,6 +33,7 @@ enum {
     CHANGES_journal_len = 0,
     CHANGES_is_signalled = POP | NEW_PLACE | SIGNAL,
     CHANGES_has_progress = POP | NEW_PLACE,
+    CHANGES_is_nacked = POP | NEW_PLACE | FAILURE,
 };
 
 static struct queue_item expected;
@@ -170,11 +171,11 @@ Test(fields, the_bytes_of_a_tail_never_change_and_a_plain_item_has_none)
 Test(fields, the_tags_of_a_journal_never_change_and_it_lies_within_the_data)
 {
     static const char known[] = "\7\0\0\0\0\0\0\41\11\0\0\0\0\0"
-                                "\11\1\0\2\12\1\0\1\13\1\0\1\0xyz";
+                                "\11\1\0\2\12\1\0\1\13\1\0\1\14\1\0\1\0xyz";
     struct queue_item item = {.index = 7, .pushed_ms = 9, .ready_ms = 9, .data = slice_text("xyz")};
     uint8_t bytes[QUEUE_ITEM_KEY_BYTES], record[sizeof(known) - 1];
     item.journal_len = 2;
-    item.is_signalled = item.has_progress = 1;
+    item.is_signalled = item.has_progress = item.is_nacked = 1;
     cr_assert_eq(queue_item_len(&item), sizeof(record));
     queue_item_write(record, &item);
     cr_assert_arr_eq(record, known, sizeof(record));

@@ -47,6 +47,7 @@ static struct command batch_call(enum command_operation operation, const char *n
                             .batch = slice_text(name),
                             .then = slice_text(PROMISES_THEN),
                             .seal_ms = rng_between(&rng, 500, 8000),
+                            .always = chance(3),
                             .limit_bytes = limit_bytes};
 }
 
@@ -73,7 +74,7 @@ static struct command make_settings(void)
     command.max_attempts = rng_below(&rng, 4);
     command.no_dead = slice_equal(command.dead, command.key);
     if (command.no_dead)
-        command.dead.len = command.max_attempts = 0;
+        command.dead.len = 0;
     return command;
 }
 
@@ -402,6 +403,7 @@ Test(promises, no_window_has_too_many_jobs_and_each_batch_ends_once_with_exact_c
               "%u %u %u", promises_met.held_back, promises_met.woken, promises_met.full);
     cr_assert_gt(promises_met.late_cancels, 20);
     cr_assert_gt(promises_met.orphans, 20);
+    cr_assert_gt(promises_met.dead_finals, 20);
 }
 
 Test(promises, a_replica_that_restarts_agrees)
@@ -413,7 +415,7 @@ Test(promises, a_replica_that_restarts_agrees)
 Test(promises, past_runs_explain_what_has_happened_to_each_job)
 {
     promises_observer = stories_judge;
-    for (unsigned seed = 1; seed <= rounds(12, 400); seed++) {
+    for (unsigned seed = 1; seed <= rounds(18, 400); seed++) {
         stories_begin(seed);
         (void)run(seed, KEEPS_RUNS | (seed % 2 == 0 ? FULL_QUOTA : 0) |
                             (seed % 3 == 0 ? RESTARTS : 0) | (seed % 4 == 0 ? DELETED_TENANT : 0));

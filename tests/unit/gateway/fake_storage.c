@@ -107,18 +107,16 @@ static int fake_run(struct fake *fake, MDB_txn *txn, struct command *command, ch
         return 0;
     case COMMAND_VALUE_BUMP:
         return fake_bump(fake, txn, command, detail);
-    case COMMAND_APIKEY_CREATE:
+    case COMMAND_APIKEY_ADD:
         fake_put_apikey(fake, txn, command);
         return 0;
-    case COMMAND_APIKEY_DELETE: {
-        MDB_val where = {SHA256_BYTES, (void *)command->apikey_hash.data};
+    case COMMAND_APIKEY_REVOKE: {
         const MDB_dbi apikeys = map_database(fake->map, MAP_APIKEYS);
-        const struct token_id id = token_id_of(command->apikey_hash.data);
         struct apikey_view found;
-        if (apikey_find_id(txn, apikeys, &id, &found) != 0)
+        if (apikey_find_id(txn, apikeys, command->target.data, &found) != 0)
             return E_NOT_FOUND;
         fake_index_apikey(fake, txn, &found, false);
-        return mdb_del(txn, apikeys, &where, NULL);
+        return mdb_del(txn, apikeys, &(MDB_val){SHA256_BYTES, found.hash}, NULL);
     }
     default:
         return E_BAD_COMMAND;

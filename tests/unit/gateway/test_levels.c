@@ -12,6 +12,13 @@ static const struct {
     const char *path, *body;
 } writes[] = {
     {12, API "/queue/push", "{\"key\":\"q\",\"value\":\"v\",\"journal\":[]}"},
+    {12, API "/cache/cas", "{\"key\":\"k\",\"old_value\":\"a\",\"new_value\":\"b\"}"},
+    {12, API "/queue/pop", "{\"key\":\"q\",\"count\":2}"},
+    {12, API "/queue/new", "{\"key\":\"q\",\"topics\":[\"t\"]}"},
+    {13, API "/queue/new", "{\"key\":\"q\",\"remove_topics\":[\"t\"]}"},
+    {13, API "/queue/new", "{\"key\":\"q\",\"max_attempts\":3}"},
+    {13, API "/queue/batch/new", "{\"key\":\"b\",\"then\":\"q\",\"always\":true}"},
+    {13, API "/cache/set", "{\"key\":\"k\",\"value\":\"v\",\"follow_up\":true}"},
 };
 
 static struct fake fake;

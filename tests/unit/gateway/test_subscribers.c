@@ -199,7 +199,7 @@ Test(subscribers, websockets_and_streams_get_the_same_event)
 Test(subscribers, resuming_reports_after_which_index)
 {
     fake_start(&fake, NULL);
-    int fd = subscribe("topic=t&after=17");
+    int fd = subscribe("topic=t&after=17&rewind=false");
     const struct fake_subscription *asked = fake_last_subscription();
     cr_assert(!asked->msg.from_now && asked->msg.after == 17);
     fake_send_gap(&fake, asked->msg.subscriber, 18, 30);
@@ -207,7 +207,7 @@ Test(subscribers, resuming_reports_after_which_index)
     expect_text(fd, "{\"gap\":{\"from\":18,\"to\":30}}");
     expect_text(fd, "{\"topic\":\"t\",\"data\":true,\"index\":31" EMITTED);
     close(fd);
-    fd = stream_with("topic=t&after=5", "Last-Event-ID: 99\r\n");
+    fd = stream_with("topic=t&after=5&rewind=false", "Last-Event-ID: 99\r\n");
     client_read_until(&fake, fd, "\r\nid: 99\nretry: 1000\n\n\r\n", text, sizeof(text));
     FAKE_WAIT(&fake, fake_events()->open == 1 && fake_events()->count == 2);
     cr_assert_eq(fake_last_subscription()->msg.after, 99); /* the header wins */
@@ -223,7 +223,7 @@ Test(subscribers, the_workers_restart_is_a_pause)
     fake_start(&fake, NULL);
     fake.index = 10;
     int busy = subscribe("topic=told"), quiet = subscribe("topic=quiet");
-    int behind = subscribe("topic=behind&after=3");
+    int behind = subscribe("topic=behind&after=3&rewind=false");
     FAKE_WAIT(&fake, fake_events()->open == 3);
     uint64_t busy_number = fake_events()->list[0].msg.subscriber;
     fake_emit_to(&fake, busy_number, 12, "told", slice_text("1"));

@@ -70,6 +70,7 @@ static const struct {
     {COMMAND_CACHE_DELETE_PREFIX, 3, "9378" SCOPE "c402702f"},
     {COMMAND_CACHE_SET_EVICTABLE, 4, "9679" SCOPE "c4016bc401760304"},
     {COMMAND_CACHE_SETNX_EVICTABLE, 4, "967a" SCOPE "c4016bc401760304"},
+    {COMMAND_CACHE_SET_OPTIONS, 13, "967b" SCOPE "c4016bc4017604980103020c03c4036f6c6404c3"},
     {COMMAND_QUEUE_NEW, 0, "9432" SCOPE "c4016b04"},
     {COMMAND_QUEUE_DELETE, 0, "9333" SCOPE "c4016b"},
     {COMMAND_QUEUE_PUSH, 0, "9534" SCOPE "c4016bc4017604"},
@@ -91,6 +92,7 @@ static const struct {
     {COMMAND_EVENT_PUBLISH, 0, "9446" SCOPE "c4016bc40176"},
     {COMMAND_EVENT_PUBLISH_AT, 1, "9547" SCOPE "c4016bc4017601"},
     {COMMAND_GROUP_SET, 4, "95ccaa" SCOPE "c4016bc403742a0004"},
+    {COMMAND_GROUP_CHANGE, 13, "96ccb0" SCOPE "c4016bc403742a00c402720004"},
     {COMMAND_GROUP_DELETE, 4, "93ccab" SCOPE "c4016b"},
     {COMMAND_GROUP_PUBLISH, 4, "95ccac" SCOPE "c4016bc4017601"},
     {COMMAND_GROUP_PUSH, 4, "95ccad" SCOPE "c4016bc4017604"},
@@ -223,6 +225,7 @@ static struct command sample(enum command_operation operation)
         .jobs = slice_text("\x11\x10\x12\x07\x15"),
         .to = slice_text("to"),
         .topics = slice_of("t*", 3),
+        .removed_topics = slice_of("r", 2),
         .if_match = slice_text("8 bytes!"),
         .if_none_match = slice_text("another."),
         .content_type = slice_text("a/b"),
@@ -291,58 +294,44 @@ Test(command_bytes, options_are_omitted_if_unset_and_need_known_tags_that_ascend
     buf_fini(&bytes);
 }
 
-Test(command_bytes, the_bounds_of_a_queue_and_no_dead_follow_the_options_of_level_6)
+Test(command_bytes, each_later_option_has_its_tag_and_its_level)
 {
-    struct command command = {COMMAND_QUEUE_NEW_OPTIONS, .key = slice_text("k"), .max_length = 24,
-                              .expire_ms = 25, .no_dead = true};
-    struct buf bytes;
-    encode(&bytes, &command);
-    expect_hex(buf_slice(&bytes), "97cca5" SCOPE "c4016b000000960718081909c3", "bounds");
-    buf_fini(&bytes);
-}
-
-Test(command_bytes, a_rate_limit_and_a_pause_follow_no_dead)
-{
-    struct command command = {COMMAND_QUEUE_NEW_OPTIONS, .key = slice_text("k"), .rate_limit = 27,
-                              .rate_ms = 28, .pause_ms = 29};
-    struct buf bytes;
-    encode(&bytes, &command);
-    expect_hex(buf_slice(&bytes), "97cca5" SCOPE "c4016b000000960a1b0b1c0c1d", "rate");
-    buf_fini(&bytes);
-}
-
-Test(command_bytes, keep_runs_follows_the_pause)
-{
-    struct command command = {COMMAND_QUEUE_NEW_OPTIONS, .key = slice_text("k"),
-                              .keep_runs_ms = 31};
-    struct buf bytes;
-    encode(&bytes, &command);
-    expect_hex(buf_slice(&bytes), "97cca5" SCOPE "c4016b000000920d1f", "keep_runs");
-    buf_fini(&bytes);
-}
-
-Test(command_bytes, headers_follow_the_other_options_of_a_push)
-{
-    struct command command = {COMMAND_QUEUE_PUSH_OPTIONS, .key = slice_text("k"),
-                              .headers = slice_text("{}")};
-    struct buf bytes;
-    encode(&bytes, &command);
-    expect_hex(buf_slice(&bytes), "96cca4" SCOPE "c4016bc400009206c4027b7d", "to a queue");
-    buf_fini(&bytes);
-    command.operation = COMMAND_GROUP_PUSH_OPTIONS;
-    encode(&bytes, &command);
-    expect_hex(buf_slice(&bytes), "96ccaf" SCOPE "c4016bc400009202c4027b7d", "to groups");
-    buf_fini(&bytes);
-}
-
-Test(command_bytes, a_batch_and_a_prefix_follow_the_expiry_delay_of_a_push)
-{
-    struct command command = {COMMAND_QUEUE_PUSH_OPTIONS, .key = slice_text("k"),
-                              .batch = slice_text("b"), .prefix = slice_text("p")};
-    struct buf bytes;
-    encode(&bytes, &command);
-    expect_hex(buf_slice(&bytes), "96cca4" SCOPE "c4016bc400009408c4016209c40170", "a part");
-    buf_fini(&bytes);
+#define NEW(...)                                                                                   \
+    {COMMAND_QUEUE_NEW_OPTIONS, .key = {"k", 1}, __VA_ARGS__}, "97cca5" SCOPE "c4016b000000"
+#define PUSH(...)                                                                                  \
+    {COMMAND_QUEUE_PUSH_OPTIONS, .key = {"k", 1}, __VA_ARGS__}, "96cca4" SCOPE "c4016bc40000"
+#define TAKE(...)                                                                                  \
+    {COMMAND_QUEUE_TAKE_OPTIONS, .key = {"k", 1}, .count = 1, __VA_ARGS__},                        \
+        "97cca6" SCOPE "c4016b000001"
+#define BATCH(...)                                                                                 \
+    {COMMAND_BATCH_NEW, .batch = {"b", 1}, .then = {"t", 1}, .seal_ms = 1, __VA_ARGS__},           \
+        "97ccb4" SCOPE "c40162c401740100"
+    static const struct {
+        uint32_t level;
+        struct command command;
+        const char *hex;
+    } options[] = {
+        {7, NEW(.max_length = 24, .expire_ms = 25) "9407180819"},
+        {8, NEW(.no_dead = true) "9209c3"},
+        {10, NEW(.rate_limit = 27, .rate_ms = 28, .pause_ms = 29) "960a1b0b1c0c1d"},
+        {11, NEW(.keep_runs_ms = 31) "920d1f"},
+        {8, PUSH(.headers = {"{}", 2}) "9206c4027b7d"},
+        {9, PUSH(.expiry_delay_ms = 26) "92071a"},
+        {10, PUSH(.batch = {"b", 1}, .prefix = {"p", 1}) "9408c4016209c40170"},
+        {8,
+         {COMMAND_GROUP_PUSH_OPTIONS, .key = {"k", 1}, .headers = {"{}", 2}},
+         "96ccaf" SCOPE "c4016bc400009202c4027b7d"},
+        {13, TAKE(.needs_lease = true) "9204c3"},
+        {13, BATCH(.always = true) "9203c3"},
+    };
+    for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++) {
+        struct buf bytes;
+        encode(&bytes, &options[i].command);
+        expect_hex(buf_slice(&bytes), options[i].hex, options[i].hex);
+        cr_assert_eq(command_needed_level(&options[i].command), options[i].level, "%s",
+                     options[i].hex);
+        buf_fini(&bytes);
+    }
 }
 
 Test(command_bytes, the_length_of_a_journal_follows_the_prefix_and_lies_within_the_value)
@@ -355,16 +344,6 @@ Test(command_bytes, the_length_of_a_journal_follows_the_prefix_and_lies_within_t
     cr_assert_eq(command_decode(&command, buf_slice(&bytes)), 0);
     bytes.data[bytes.len - 1]++;
     cr_assert_eq(command_decode(&command, buf_slice(&bytes)), E_BAD_COMMAND);
-    buf_fini(&bytes);
-}
-
-Test(command_bytes, expiry_delay_follows_the_headers_of_a_push)
-{
-    struct command command = {COMMAND_QUEUE_PUSH_OPTIONS, .key = slice_text("k"),
-                              .expiry_delay_ms = 26};
-    struct buf bytes;
-    encode(&bytes, &command);
-    expect_hex(buf_slice(&bytes), "96cca4" SCOPE "c4016bc4000092071a", "expiry_delay");
     buf_fini(&bytes);
 }
 
