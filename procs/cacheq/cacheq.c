@@ -201,6 +201,7 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->batch_names = map_database(map, MAP_BATCH_NAMES);
     cacheq->parts = map_database(map, MAP_PARTS);
     cacheq->failures = map_database(map, MAP_FAILURES);
+    cacheq->journals = map_database(map, MAP_JOURNALS);
     cacheq->runs = map_database(map, MAP_RUNS);
     cacheq->run_jobs = map_database(map, MAP_RUN_JOBS);
     cacheq->ledgers = map_database(map, MAP_LEDGERS);
@@ -277,9 +278,9 @@ static const struct cacheq_command cacheq_commands[] = {
 static cacheq_apply_fn *cacheq_function(enum command_operation operation)
 {
     static const struct cacheq_command *const lists[] = {
-        cache_commands,  queues_commands,  pops_commands,    leases_commands,
-        jobs_commands,   sweep_commands,   waiters_commands, wake_commands,
-        groups_commands, batches_commands, runs_commands,    cacheq_commands};
+        cache_commands, queues_commands,  pops_commands,  leases_commands, jobs_commands,
+        sweep_commands, waiters_commands, wake_commands,  groups_commands, batches_commands,
+        runs_commands,  signals_commands, cacheq_commands};
 
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (const struct cacheq_command *command = lists[i]; command->apply != NULL; command++) {

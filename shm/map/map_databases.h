@@ -49,6 +49,7 @@ enum map_database {
     MAP_BATCH_NAMES,
     MAP_PARTS,
     MAP_FAILURES,
+    MAP_JOURNALS,
     MAP_RUNS,
     MAP_RUN_JOBS,
     MAP_LEDGERS,

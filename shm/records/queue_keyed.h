@@ -1,7 +1,8 @@
 /* queue_keyed.h - lists the items of a queue that have one order key (queue_items.h).
  *
- * "order_keys" leads to the holder and the blocked items. It has no dead letters, and names no
- * holder from below level 7. A queue that may have these lacks has_key_index, and is searched.
+ * "order_keys" leads to the holder, the blocked items and the dead letters. It names no holder from
+ * below level 7, and no dead letter from below level 13. A queue that may have these lacks
+ * has_key_index until it is empty, and is searched.
  */
 #ifndef INSI_SHM_QUEUE_KEYED_H
 #define INSI_SHM_QUEUE_KEYED_H
@@ -23,5 +24,11 @@ struct queue_keyed {
 [[nodiscard]] int queue_keyed_scan(const struct map *map, MDB_txn *txn,
                                    const struct queue_view *queue, struct queue_keyed *keyed,
                                    queue_job_fn *visit, void *arg, bool *has_more);
+
+/* Finds the holder of the key, or with `from` the oldest dead letter that has come from that queue.
+ * E_NOT_FOUND. E_TOO_LARGE after QUEUE_KEYED_SKIPS other items, which *skips counts. */
+[[nodiscard]] int queue_keyed_find(const struct map *map, MDB_txn *txn,
+                                   const struct queue_view *queue, struct slice order_key,
+                                   struct slice from, struct queue_job *out, unsigned *skips);
 
 #endif

@@ -74,6 +74,34 @@ int order_name_holder(const struct cacheq *cacheq, const struct apply_context *c
     return map_put(context->txn, cacheq->order_keys, &key, &stored, 0);
 }
 
+static bool order_lists_dead(const struct queue_view *queue, const struct queue_item *item)
+{
+    return queue->has_key_index && item->order_key.len > 0 && queue_item_is_dead_letter(item);
+}
+
+int order_list_dead(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
+                    const struct queue_item *item)
+{
+    uint8_t bytes[QUEUE_ORDER_KEY_BYTES];
+    int8_t priority = queue_number_priority(item->number);
+
+    if (!order_lists_dead(queue, item))
+        return 0;
+    MDB_val key = queue_dead_place_key(bytes, queue->id, item->order_key, item->number);
+    return map_put(txn, cacheq->order_keys, &key, &(MDB_val){sizeof(priority), &priority}, 0);
+}
+
+int order_unlist_dead(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
+                      const struct queue_item *item)
+{
+    uint8_t bytes[QUEUE_ORDER_KEY_BYTES];
+
+    if (!order_lists_dead(queue, item))
+        return 0;
+    MDB_val key = queue_dead_place_key(bytes, queue->id, item->order_key, item->number);
+    return map_delete(txn, cacheq->order_keys, &key);
+}
+
 int order_release(struct cacheq *cacheq, const struct apply_context *context,
                   struct queue_view *queue, const struct queue_item *item)
 {
@@ -82,11 +110,12 @@ int order_release(struct cacheq *cacheq, const struct apply_context *context,
     uint8_t bytes[QUEUE_ORDER_KEY_BYTES];
     uint64_t number;
 
-    if (item->origin != 0)
+    int error = order_unlist_dead(cacheq, txn, queue, item);
+    if (error == 0 && item->origin != 0)
         return origins_release(cacheq, txn, queue, item);
-    if (item->order_key.len == 0 || item->from.len > 0)
-        return 0;
-    int error = order_first_place(cacheq, txn, queue, item->order_key, true, &number);
+    if (error != 0 || item->order_key.len == 0 || item->from.len > 0)
+        return error;
+    error = order_first_place(cacheq, txn, queue, item->order_key, true, &number);
     if (error == E_NOT_FOUND) {
         MDB_val key = queue_order_key(bytes, queue->id, item->order_key);
         return map_delete(txn, cacheq->order_keys, &key);

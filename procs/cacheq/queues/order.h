@@ -19,6 +19,13 @@ int order_name_holder(const struct cacheq *cacheq, const struct apply_context *c
 int order_block(struct cacheq *cacheq, const struct apply_context *context,
                 struct queue_view *queue, const struct queue_item *item, uint64_t due_ms);
 
+/* Call when an item has got its number in a queue, and before it gets another. They do nothing
+ * unless it is a dead letter with a key, which order_release unlists too. */
+int order_list_dead(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
+                    const struct queue_item *item);
+int order_unlist_dead(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
+                      const struct queue_item *item);
+
 /* Gives up the key of an item that is not blocked. It may be borrowed from the map. A dead letter
  * holds no key, and releases its origin instead (origins.h). */
 int order_release(struct cacheq *cacheq, const struct apply_context *context,

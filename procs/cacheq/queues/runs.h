@@ -21,10 +21,11 @@
 #define RUN_PREVIEW_BYTES 1024
 #define RUNS_ROUND_MS 10000 /* runs expire at multiples of this, so few entries delete them all */
 
-/* These do nothing unless the queue has keep_runs. They write to no database that has items. */
+/* These do nothing unless the queue has keep_runs. They write to no database that has items.
+ * outcome: as in struct run. ack: nullptr unless that has ended the job. */
 int runs_add_departure(struct cacheq *cacheq, const struct apply_context *context,
                        const struct queue_view *queue, const struct queue_job *job,
-                       enum departure departure);
+                       unsigned outcome, const struct command *ack);
 int runs_add_failure(struct cacheq *cacheq, const struct apply_context *context,
                      const struct queue_view *queue, const struct leased_item *leased,
                      struct slice error_text);

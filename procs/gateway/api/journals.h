@@ -4,12 +4,13 @@
 
 #include "procs/gateway/request/request.h"
 
-#define JOURNALS_MARKS (7 * LIMIT_JOURNAL_ENTRIES) /* brackets, commas and colons of a journal */
+#define JOURNALS_MARKS (9 * LIMIT_JOURNAL_ENTRIES) /* brackets, commas and colons of a journal */
 
 /* The message for an entry that does not fit. */
 #define JOURNALS_FULL                                                                              \
-    "'value' does not fit the job's journal, which holds 5000 entries and 4 MiB, or less if "      \
-    "the cache is small; nothing was written"
+    "'value' does not fit the job's journal; nothing was written. An entry has up to 4 MiB. A "    \
+    "job has up to 50000 steps in 32 MiB and 5000 signals in 4 MiB, or less if the cache is "      \
+    "small; a restart empties its journal"
 
 /* Appends the "journal" of a push to the command's value. False after a refusal. */
 bool journals_take_pushed(struct request *request, struct command *push);

@@ -44,4 +44,13 @@ uint64_t queues_item_version(const struct queue_item *item);
 /* Takes the "headers" of a push or a publish, in the request's memory. False after a refusal. */
 bool queues_take_headers(struct request *request, struct slice *out);
 
+/* Takes a field of 1 to `most` bytes, if the body has it. False after a refusal. */
+bool queues_take_name(struct request *request, const char *field, size_t most, struct slice *out);
+
+/* The same for a field that must have the "job" of an item, as a command's `jobs`. */
+bool queues_take_id(struct request *request, const char *field, struct slice *out);
+
+/* The same for the options of a push that a signal with "start" has too. */
+bool queues_take_job(struct request *request, struct command *command);
+
 #endif

@@ -58,8 +58,11 @@ const char *job_journal_check_item(const struct json_value *item, struct job_ent
         return "it must be an object with either 'step' or 'signal'";
     const char *wrong =
         is_step ? job_journal_check_step(item, out) : job_journal_check_signal(item, out);
-    if (wrong == NULL && job_journal_count_members(item) > (out->unique.len > 0 ? 3 : 2))
-        return "a step has only 'step' and 'value', and a signal 'signal', 'unique' and 'value'";
+    out->is_message = !is_step && json_is(json_find(item, "start"), JSON_KIND_TRUE);
+    if (wrong == NULL &&
+        job_journal_count_members(item) > 2u + (out->unique.len > 0) + out->is_message)
+        return "a step has only 'step' and 'value', and a signal 'signal', 'unique', 'value' and "
+               "\"start\":true";
     return wrong;
 }
 
@@ -70,6 +73,8 @@ int job_journal_write(struct buf *out, const struct job_entry *entry)
     if (entry->unique.len > 0)
         json_put_string(out, "unique", entry->unique);
     json_put_string(out, "value", entry->value);
+    if (entry->is_message)
+        json_put_bool(out, "start", true);
     int error = json_end(out);
     return error != 0 ? error : buf_append(out, &(char){JOURNAL_ENTRY_END}, 1);
 }

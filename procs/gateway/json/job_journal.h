@@ -11,7 +11,7 @@
 #include "procs/gateway/json/parse.h"
 
 struct job_entry { /* it borrows from a parsed body */
-    bool is_signal;
+    bool is_signal, is_message;
     struct slice name, value;
     struct slice unique; /* empty: none */
 };

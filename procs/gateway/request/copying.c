@@ -68,6 +68,7 @@ static int copying_measure_first(struct map *map, MDB_txn *txn, void *arg)
 static int copying_measure_named(struct map *map, MDB_txn *txn, void *arg)
 {
     struct copying_measure *measure = arg;
+    const bool keeps_lease = measure->command->lease_ms != 0; /* an extend or a step */
     struct slice leases = measure->command->leases;
     struct queue_view queue;
     struct queue_job job;
@@ -83,7 +84,8 @@ static int copying_measure_named(struct map *map, MDB_txn *txn, void *arg)
     while (leases.len > 0 && measure->bytes < QUEUE_SETTLE_BYTES) {
         const struct lease_id id = lease_id_get(slice_cut(&leases, LEASE_ID_BYTES).data);
         if (queue_find_number(map, txn, &queue, id.number - eras_offset(&eras, id.hand), &job) == 0)
-            measure->bytes += queue_item_payload_len(&job.item);
+            measure->bytes +=
+                keeps_lease ? queue_item_stored_len(&job.item) : queue_item_payload_len(&job.item);
     }
     return 0;
 }
