@@ -26,6 +26,14 @@ static inline bool slice_equal(struct slice a, struct slice b)
     return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
 }
 
+/* Orders slices as LMDB orders keys. The result is that of memcmp. */
+static inline int slice_compare(struct slice a, struct slice b)
+{
+    const size_t shared = a.len < b.len ? a.len : b.len;
+    const int order = shared == 0 ? 0 : memcmp(a.data, b.data, shared);
+    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
+}
+
 static inline bool slice_begins_with(struct slice text, struct slice prefix)
 {
     return text.len >= prefix.len && slice_equal(slice_of(text.data, prefix.len), prefix);

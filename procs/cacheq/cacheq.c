@@ -5,6 +5,7 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "base/check.h"
 #include "base/error.h"
 #include "base/version.h"
 #include "procs/cacheq/cache/entries.h"
@@ -148,7 +149,7 @@ int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn)
 
     cacheq->dead_items = cacheq->expired_items = cacheq->evictions = cacheq->dropped_acks = 0;
     cacheq->discarded_items = 0;
-    cacheq->applying.index = 0;
+    cacheq->applying.index = cacheq->open_key.name_len = 0;
     cacheq->batch.is_loaded = cacheq->batch.is_changed = false;
     int error = map_meta_get(map, txn, cacheq_meta_used, &cacheq->used_bytes);
     for (unsigned i = 0; i < CACHEQ_NUMBERS && error == 0; i++) {
@@ -202,6 +203,7 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->parts = map_database(map, MAP_PARTS);
     cacheq->failures = map_database(map, MAP_FAILURES);
     cacheq->journals = map_database(map, MAP_JOURNALS);
+    cacheq->fair = map_database(map, MAP_FAIR);
     cacheq->runs = map_database(map, MAP_RUNS);
     cacheq->run_jobs = map_database(map, MAP_RUN_JOBS);
     cacheq->ledgers = map_database(map, MAP_LEDGERS);
@@ -310,6 +312,7 @@ int cacheq_apply(void *arg, const struct apply_context *context, struct command 
         return error;
     const uint64_t used_before = cacheq->used_bytes;
     error = apply(cacheq, context, command, result);
+    CHECK(error != 0 || cacheq->open_key.name_len == 0);
     if (error != 0 || (result->error != 0 && context->level >= ADMISSION_LEVEL))
         return error;
     return eviction_settle(cacheq, context, used_before);

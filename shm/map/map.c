@@ -95,6 +95,7 @@ static const struct {
     [MAP_PARTS] = {"parts", MAP_IN(MAP_VOLATILE)},
     [MAP_FAILURES] = {"failures", MAP_IN(MAP_VOLATILE)},
     [MAP_JOURNALS] = {"journals", MAP_IN(MAP_VOLATILE)},
+    [MAP_FAIR] = {"fair", MAP_IN(MAP_VOLATILE)},
     [MAP_RUNS] = {"runs", MAP_IN(MAP_VOLATILE)},
     [MAP_RUN_JOBS] = {"run_jobs", MAP_IN(MAP_VOLATILE)},
     [MAP_LEDGERS] = {"ledgers", MAP_IN(MAP_VOLATILE)},

@@ -50,6 +50,7 @@ enum map_database {
     MAP_PARTS,
     MAP_FAILURES,
     MAP_JOURNALS,
+    MAP_FAIR,
     MAP_RUNS,
     MAP_RUN_JOBS,
     MAP_LEDGERS,

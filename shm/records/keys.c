@@ -57,15 +57,6 @@ int value_get(MDB_txn *txn, MDB_dbi values, const struct scope *scope, struct sl
     return error != 0 ? error : value_view_of(&stored, out);
 }
 
-/* Compares like LMDB: first the bytes, then the length. */
-static int slice_order(struct slice a, struct slice b)
-{
-    size_t common = a.len < b.len ? a.len : b.len;
-    int order = common > 0 ? memcmp(a.data, b.data, common) : 0;
-
-    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
-}
-
 /* A place in the order of the scoped keys. One byte beyond the longest key is enough to compare any
  * text with any key. */
 struct key_bound {
@@ -82,7 +73,7 @@ static void key_bound_set(struct key_bound *bound, const struct scope *scope, st
 
 static bool key_is_below(struct slice key, const struct key_bound *bound)
 {
-    return bound->len == 0 || slice_order(key, slice_of(bound->bytes, bound->len)) < 0;
+    return bound->len == 0 || slice_compare(key, slice_of(bound->bytes, bound->len)) < 0;
 }
 
 /* An empty text is no bound. */
@@ -100,10 +91,10 @@ static void key_range_bounds(const struct key_range *range, const struct scope *
                              struct key_bound *low, struct key_bound *high)
 {
     const struct slice first =
-        slice_order(range->from, range->prefix) > 0 ? range->from : range->prefix;
+        slice_compare(range->from, range->prefix) > 0 ? range->from : range->prefix;
     struct slice after = range->after;
 
-    if (!range->is_reverse && after.len > 0 && slice_order(after, first) >= 0) {
+    if (!range->is_reverse && after.len > 0 && slice_compare(after, first) >= 0) {
         low->len = key_scoped(low->bytes, scope, slice_cut(&after, LIMIT_KEY_BYTES));
         low->bytes[low->len++] = 0; /* the least text above it */
     } else {

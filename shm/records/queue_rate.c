@@ -68,6 +68,11 @@ void queue_rate_count(struct queue_rate *rate, uint64_t now_ms)
     queue_rate_add(rate, (struct queue_rate_group){now_ms, 1});
 }
 
+size_t queue_rate_used_len(const struct queue_rate *rate)
+{
+    return QUEUE_RATE_HEAD_BYTES + (size_t)rate->group_count * QUEUE_RATE_GROUP_BYTES;
+}
+
 void queue_rate_write(uint8_t out[QUEUE_RATE_BYTES], const struct queue_rate *rate)
 {
     uint8_t *at = out + QUEUE_RATE_HEAD_BYTES;

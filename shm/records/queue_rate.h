@@ -10,6 +10,7 @@
 #ifndef INSI_SHM_QUEUE_RATE_H
 #define INSI_SHM_QUEUE_RATE_H
 
+#include <stddef.h>
 #include <stdint.h>
 
 #define QUEUE_RATE_GROUPS 16 /* a window overlaps one more group than it has fifteenths */
@@ -31,6 +32,7 @@ void queue_rate_set(struct queue_rate *rate, uint32_t limit, uint32_t per_ms);
 /* These need a limit. */
 uint64_t queue_rate_next_ms(const struct queue_rate *rate); /* from when it allows a delivery */
 void queue_rate_count(struct queue_rate *rate, uint64_t now_ms); /* a delivery that it allows */
+size_t queue_rate_used_len(const struct queue_rate *rate);       /* zeros follow this many bytes */
 void queue_rate_write(uint8_t out[QUEUE_RATE_BYTES], const struct queue_rate *rate);
 
 [[nodiscard]] int queue_rate_read(const uint8_t bytes[QUEUE_RATE_BYTES],

@@ -14,8 +14,10 @@ uint64_t handout_lease_ms(const struct queue_view *queue, const struct take_para
 /* Whether max_leased, the rate limit and pause_for let such a pop have an item now. */
 bool handout_is_allowed(const struct apply_context *context, const struct queue_view *queue,
                         const struct take_params *params);
-/* Counts a delivery toward the rate limit. Only a QUEUE_POP has to call this itself. */
-void handout_count(const struct apply_context *context, struct queue_view *queue);
+/* Counts and reports the delivery of an item without a lease. Only a QUEUE_POP has to call it. */
+int handout_unleased(struct cacheq *cacheq, const struct apply_context *context,
+                     struct queue_view *queue, const struct queue_item *item,
+                     struct slice consumer);
 /* Sets *passes if such a pop must pass over the ready suspects, because its consumer holds one. */
 int handout_passes_suspects(const struct cacheq *cacheq, MDB_txn *txn,
                             const struct queue_view *queue, const struct take_params *params,

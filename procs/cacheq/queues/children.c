@@ -1,0 +1,45 @@
+/* children.c - ties a batch to its parent's life, and a retried child to its batch again. */
+#include "procs/cacheq/queues/children.h"
+
+#include "procs/cacheq/queues/batches.h"
+
+/* E_NOT_FOUND */
+static int children_find_id(struct cacheq *cacheq, MDB_txn *txn, uint64_t id, struct batch_view **out)
+{
+    int error = id != 0 ? batches_find_id(cacheq, txn, id, out) : E_NOT_FOUND;
+
+    return error == 0 && batch_name_is_hidden(batch_name(*out)) ? E_NOT_FOUND : error;
+}
+
+int children_find(struct cacheq *cacheq, MDB_txn *txn, const struct queue_item *parent,
+                  struct batch_view **out)
+{
+    return children_find_id(cacheq, txn, parent->children, out);
+}
+
+int children_disown(struct cacheq *cacheq, const struct apply_context *context,
+                    struct batch_view *batch)
+{
+    if (batch->open == 0)
+        return batches_mark_deleted(cacheq, context->txn, batch);
+    batch->state = BATCH_CANCELLED;
+    int error = batches_save(cacheq, context, batch);
+    return error != 0 ? error : batches_hide(cacheq, context->txn, batch);
+}
+
+int children_note_move(struct cacheq *cacheq, const struct apply_context *context,
+                       const struct queue_view *target, bool returns, struct queue_item *item)
+{
+    struct batch_view *batch;
+
+    int error = children_find(cacheq, context->txn, item, &batch);
+    if (error == 0)
+        error = batches_set_then(cacheq, context->txn, batch, target->key);
+    if (error != 0 && error != E_NOT_FOUND)
+        return error;
+    error = children_find_id(cacheq, context->txn, returns ? item->child_of : 0, &batch);
+    if (error == 0 && batch->state != BATCH_CANCELLED)
+        return batches_reopen_part(cacheq, context, batch, item, target->key);
+    item->child_of = item->child_place = 0;
+    return error == E_NOT_FOUND ? 0 : error;
+}
