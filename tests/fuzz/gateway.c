@@ -182,7 +182,10 @@ static bool store_entry(struct buf *out, struct slice text)
     const bool is_good = parse(&body, SIZE_MAX) == JSON_OK &&
                          job_journal_check_item(json_root(&body), &entry) == NULL;
     if (is_good) {
-        CHECK(job_journal_write(out, &entry) == 0 && journal_count(buf_slice(out)) == 1);
+        struct journal_size size = {};
+        CHECK(job_journal_write(out, &entry) == 0);
+        journal_measure(buf_slice(out), &size);
+        CHECK(size.signals == entry.is_signal && size.steps == !entry.is_signal);
         CHECK(journal_has(buf_slice(out), buf_slice(out)) ==
               (!entry.is_signal || entry.unique.len > 0));
     }

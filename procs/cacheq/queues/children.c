@@ -4,7 +4,8 @@
 #include "procs/cacheq/queues/batches.h"
 
 /* E_NOT_FOUND */
-static int children_find_id(struct cacheq *cacheq, MDB_txn *txn, uint64_t id, struct batch_view **out)
+static int children_find_id(struct cacheq *cacheq, MDB_txn *txn, uint64_t id,
+                            struct batch_view **out)
 {
     int error = id != 0 ? batches_find_id(cacheq, txn, id, out) : E_NOT_FOUND;
 

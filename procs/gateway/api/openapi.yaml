@@ -146,12 +146,17 @@ components:
       {type: string, description: 'One JSON value as text, nested at most 31 deep.',
        example: '{"number":7}'}
     JournalEntry: &JournalEntry
-      description: Has either `step` or `signal`. Only a signal may have `unique`.
+      description: Has either `step` or `signal`. Only a signal may have `unique` and `start`.
       type: object
       required: [value]
-      properties: {step: *EntryName, signal: *EntryName, unique: *EntryName, value: *EntryValue}
+      properties: &journal_entry
+        step: *EntryName
+        signal: *EntryName
+        unique: *EntryName
+        value: *EntryValue
+        start: {type: boolean, x-since: 2.0.0, description: It must not end unread with its job.}
     Journal: &Journal
-      {type: array, maxItems: 5000, items: *JournalEntry,
+      {type: array, maxItems: 55000, items: *JournalEntry,
        description: 'The finished steps and the signals of a job, in the order of their arrival.'}
     JobHeaders: &JobHeaders
       type: object
@@ -166,6 +171,12 @@ components:
       minLength: 1
       maxLength: 480
       description: A queue hands out the jobs with one order key one at a time, oldest first.
+    FairKey: &FairKey
+      type: string
+      minLength: 1
+      maxLength: 480
+      x-since: 2.0.0
+      description: A pop gets a job of the fair key that has the fewest leases.
     BatchName: &BatchName
       {<<: *Key, description: The batch that the job is a part of.}
     Position: &Position
@@ -456,7 +467,7 @@ components:
       description: The queue does not exist, or has no item for this call.
       content: {application/json: {schema: {title: NoItemError, allOf: [*Error], properties: {
         error_type: {enum: [QUEUE_NOT_FOUND, QUEUE_EMPTY]},
-        reason: {enum: [paused, max_leased, blocked, expiring, rate_limit]}}}}}
+        reason: {enum: [paused, max_leased, blocked, expiring, rate_limit, fair_limit]}}}}}
     Exists: &Exists
       description: The key exists. For API keys, the scope has other keys or the key 100 aliases.
       content: {application/json: {schema: {title: ExistsError, allOf: [*Error], properties: {
@@ -1293,6 +1304,12 @@ paths:
                             How many jobs all pops together get in any `rate_per` seconds.
                         rate_per: {<<: *Seconds, minimum: 0.001, maximum: 2678400,
                                    description: The window of `rate_limit`. A limit needs it.}
+                        fair_max_leased: {<<: *Count, maximum: 1000000, x-since: 2.0.0,
+                                          description: Like `max_leased` for each fair key.}
+                        fair_rate_limit: {<<: *Count, maximum: 1000000000, x-since: 2.0.0,
+                                          description: Like `rate_limit` for each fair key.}
+                        fair_rate_per: {<<: *Seconds, minimum: 0.001, maximum: 2678400,
+                                        x-since: 2.0.0, description: The window of that limit.}
                         keep_runs:
                           <<: *Seconds
                           maximum: 2678400
@@ -1351,7 +1368,7 @@ paths:
               allOf: [*Item, *LockCondition]
               properties: {delay: *Delay, priority: {<<: *Priority, default: 0}, unique: *Unique,
                            follow_up: *FollowUp, order_key: *OrderKey, headers: *JobHeaders,
-                           batch: *BatchName,
+                           batch: *BatchName, fair_key: *FairKey,
                            expiry_delay: {type: number, minimum: 0, maximum: 34560000,
                                           description: Seconds before `expire_after` counts.},
                            journal: *Journal}
@@ -1428,7 +1445,9 @@ paths:
                                  order_key: *OrderKey, headers: *JobHeaders, batch: *BatchName,
                                  suspect: &suspect {type: boolean,
                                                     description: It may have killed a consumer.},
-                                 journal: *Journal,
+                                 journal: *Journal, fair_key: *FairKey,
+                                 child: {type: boolean, x-since: 2.0.0,
+                                         description: A parent waits for the `result` of its ack.},
                                  crowded: {type: boolean, description:
                                            'Space is short, so a job should begin no steps.'}}
                 properties: &popped
@@ -1451,14 +1470,32 @@ paths:
             example: {key: jobs, id: 18-1-1}
             schema: &Ack
               title: AckRequest
-              description: Has either `id` or `ids`. A nack or extend takes `ids` since 0.4.0.
-              allOf: [*Keyed]
+              description: Only an ack with `id` takes the other options.
+              allOf:
+                - &Leases
+                  title: Leases
+                  description: Has either `id` or `ids`.
+                  allOf: [*Keyed]
+                  properties:
+                    id: *LeaseId
+                    ids: {type: array, minItems: 1, maxItems: 1000, items: *LeaseId}
               properties:
-                id: *LeaseId
-                ids: {type: array, minItems: 1, maxItems: 1000, items: *LeaseId}
-      responses: &settled
+                taken:
+                  type: array
+                  maxItems: 5000
+                  items: {type: integer, minimum: 0, maximum: 54999}
+                  x-since: 2.0.0
+                  description: The places in the journal, from 0, of the signals that were read.
+                all_read: {type: boolean, default: false, x-since: 2.0.0,
+                           description: Refuse the ack if a signal is unread.}
+                restart: {<<: *Value, x-since: 2.0.0,
+                          description: The job begins again with this value.}
+                encoding: {<<: *Encoding, x-since: 2.0.0}
+                result: {<<: *EntryValue, x-since: 2.0.0,
+                         description: 'JSON as text for the parent of a child, up to 256 KiB.'}
+      responses:
         <<: *write_results
-        '200':
+        '200': &settled
           <<: *applied
           content:
             application/json:
@@ -1467,7 +1504,10 @@ paths:
                 allOf: [*Indexed]
                 properties: *done
         '404': *NoQueue
-        '409': *LeaseLost
+        '409':
+          description: The lease is lost, or a signal is unread.
+          content: {application/json: {schema: {title: AckError, allOf: [*Error], properties: {
+            error_type: {enum: [LEASE_LOST, CONFLICT]}, reason: {enum: [unread]}}}}}
   /queue/nack:
     post:
       <<: *write
@@ -1480,14 +1520,16 @@ paths:
           application/json:
             schema: &Nack
               title: NackRequest
-              allOf: [*Ack]
+              allOf: [*Leases]
               properties:
                 delay: *Delay
                 counts: {type: boolean, default: true, description: Whether the attempt has failed.}
                 error: {type: string, maxLength: 1024, description: 'Why, in at most 1024 bytes.'}
                 dead: {type: boolean, default: false, description: Make it a dead letter at once.}
       responses:
-        <<: *settled
+        <<: *write_results
+        '200': *settled
+        '404': *NoQueue
         '409':
           description: The lease is lost, or the queue has no `dead` queue.
           content: {application/json: {schema: {title: NackError, allOf: [*Error], properties: {
@@ -1504,10 +1546,10 @@ paths:
           application/json:
             schema: &Extend
               title: ExtendRequest
-              allOf: [*Ack]
+              allOf: [*Leases]
               required: [lease]
               properties: {lease: {<<: *Duration, maximum: 86400}}
-      responses: *settled
+      responses: {<<: *write_results, '200': *settled, '404': *NoQueue, '409': *LeaseLost}
   /queue/step:
     post:
       <<: *write
@@ -1552,11 +1594,44 @@ paths:
           application/json:
             schema: &Signal
               title: SignalRequest
+              description: Has either `job` or `order_key`. The options of a push need `start`.
               allOf: [*Keyed]
-              required: [job, signal, value]
-              properties: {job: *Job, signal: *EntryName, value: *EntryValue, unique: *EntryName}
+              required: [signal, value]
+              example: {key: orders, order_key: '7', signal: packed, value: 'true', optional: true}
+              properties:
+                job: *Job
+                order_key: {<<: *OrderKey, x-since: 2.0.0,
+                            description: 'Names the job that holds it, or else a dead letter.'}
+                signal: *EntryName
+                value: *EntryValue
+                unique: *EntryName
+                optional: {type: boolean, default: false, x-since: 2.0.0,
+                           description: A missing job is no error.}
+                remove_unstarted: {type: boolean, default: false, x-since: 2.0.0,
+                                   description: Remove the job instead if it has never run.}
+                start: {<<: *Value, x-since: 2.0.0,
+                        description: 'The value of a new job, if none holds `order_key`.'}
+                encoding: {<<: *Encoding, x-since: 2.0.0}
+                priority: {<<: *Priority, x-since: 2.0.0}
+                headers: {<<: *JobHeaders, x-since: 2.0.0}
+                fair_key: *FairKey
       responses:
         <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json:
+              schema:
+                title: SignalResponse
+                allOf: [*Indexed]
+                properties: &signalled
+                  job: {<<: *Job, description: The receiver of a signal with `order_key` or an option.}
+                  started: {type: boolean, x-since: 2.0.0, description: That job is new.}
+                  removed: {<<: *Count, x-since: 2.0.0, description: 1 if it was removed.}
+        '409':
+          description: Too many dead letters of a release before 2.0.0 come before that job.
+          content: {application/json: {schema: {title: SearchError, allOf: [*Error], properties: {
+            error_type: {enum: [CONFLICT]}, reason: {enum: [unindexed]}}}}}
         '404':
           description: The queue does not exist, or neither it nor its `dead` queue has the job.
           content: {application/json: {schema: {title: NoJobError, allOf: [*Error], properties: {
@@ -1715,7 +1790,17 @@ paths:
                         unique: *Unique
                         order_key: *OrderKey
                         headers: *JobHeaders
+                        fair_key: *FairKey
                         batch: *BatchName
+                        children: {<<: *Key, x-since: 2.0.0,
+                                   description: The batch whose `parent` it is.}
+                        parent:
+                          title: Parent
+                          type: object
+                          x-since: 2.0.0
+                          description: The `queue` and the `job` that wait for this child.
+                          required: [queue, job]
+                          properties: {queue: *Key, job: *Job}
                         age: {<<: *Seconds, description: Seconds since the push.}
                         due: {<<: *Seconds, description: Seconds until its lease or delay ends.}
                         expiry_delay: {<<: *Seconds,
@@ -1773,7 +1858,8 @@ paths:
                         outcome:
                           type: string
                           description: What has happened to the job.
-                          enum: [failed, completed, dead, expired, removed, moved, cancelled]
+                          enum: [failed, completed, dead, expired, removed, moved, cancelled,
+                                 restarted]
                         attempt:
                           <<: *Count
                           description: >-
@@ -1805,7 +1891,48 @@ paths:
                         headers: *JobHeaders
                         priority: *Priority
                         order_key: *OrderKey
+                        fair_key: *FairKey
+                        journal:
+                          type: array
+                          x-since: 2.0.0
+                          description: >-
+                            The newest 8 KiB of the entries of a job that has left, without values
+                            except those of errors. A signal may have `unread`.
+                          items:
+                            title: RunEntry
+                            type: object
+                            properties: {<<: *journal_entry, unread: {type: boolean}}
                   oldest: {<<: *Seconds, description: The `ended_ago` of the queue's oldest run.}
+  /queue/workers:
+    get:
+      <<: *read
+      operationId: listWorkers
+      x-since: 2.0.0
+      tags: [queues]
+      summary: Show the consumers that hold leases of a queue, or wait at it
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: Workers
+                type: object
+                required: [data]
+                properties:
+                  data:
+                    type: array
+                    items:
+                      title: Worker
+                      type: object
+                      required: [leased, waiting]
+                      properties:
+                        consumer: *consumer
+                        leased: *Count
+                        waiting: *Count
+                        held: {<<: *Seconds, description: The age of its oldest lease.}
+                  more: {type: boolean, description: 'Only 20,000 pops and leases were read.'}
         '404': *NoQueue
   /queue/length:
     get:
@@ -1942,7 +2069,18 @@ paths:
                 always: &always {type: boolean, default: false, x-since: 2.0.0,
                                  description: The final job runs even if the batch is incomplete.}
                 follow_up: *FollowUp
-      responses: {<<: *write_results, '409': *Exists}
+                parent: &parent {<<: *Job, x-since: 2.0.0,
+                                 description: A job in `then` that the end of the batch wakes.}
+      responses:
+        <<: *write_results
+        '404':
+          description: The `parent` or its queue does not exist.
+          content: {application/json: {schema: {title: NoParentError, allOf: [*Error], properties: {
+            error_type: {enum: [QUEUE_NOT_FOUND, NOT_FOUND]}}}}}
+        '409':
+          description: The batch exists, or the `parent` has no step or another batch.
+          content: {application/json: {schema: {title: BatchError, allOf: [*Error], properties: {
+            error_type: {enum: [CONFLICT]}, reason: {enum: [exists, parent]}}}}}
   /queue/batch/seal:
     post:
       <<: *write
@@ -1987,6 +2125,7 @@ paths:
                   key: *Key
                   then: *then
                   always: *always
+                  parent: *parent
                   state: {type: string, enum: [filling, sealed, abandoned, cancelled]}
                   ended: {type: boolean, description: Its final job was pushed.}
                   open: *Count
@@ -2042,8 +2181,42 @@ paths:
                         value: {<<: *Value, description: Only the beginning of a long one.}
                         encoding: *Encoding
                         bytes: {<<: *Count, description: The size of the whole value.}
-                        error: {type: string, description: Why the part has failed.}
+                        error: &part_error {type: string, description: Why the part has failed.}
         '404': *NotFound
+  /queue/batch/results:
+    get:
+      <<: *read
+      operationId: listJobBatchResults
+      x-since: 2.0.0
+      tags: [queues]
+      summary: List the children of a `parent` in the order of their pushes
+      parameters: *page_of_parts
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: ChildPage
+                allOf: [*Page]
+                properties:
+                  data:
+                    type: array
+                    items:
+                      title: Child
+                      type: object
+                      description: Has `open`, or else `job` and either `result` or `error`.
+                      properties:
+                        job: *Job
+                        result: *EntryValue
+                        error: *part_error
+                        open: {type: boolean}
+        '404': *NotFound
+        '409':
+          description: The batch has no `parent`.
+          content: {application/json: {schema: {title: PlainError, allOf: [*Error], properties: {
+            error_type: {enum: [CONFLICT]}, reason: {enum: [parent]}}}}}
   /queue/batch/parts:
     get:
       <<: *read
@@ -2357,7 +2530,8 @@ paths:
                             `index`. A read that finds nothing has `null`.
                           type: object
                           properties:
-                            <<: [*queue_length, *pushed, *popped_item, *popped, *done, *moved]
+                            <<: [*queue_length, *pushed, *popped_item, *popped, *done, *moved,
+                                 *signalled]
                             data: *Value
                             # Without a type: for Jackson, a number would match both choices.
                             value: {description: 'A string, or the number of a counter.'}
@@ -2374,12 +2548,13 @@ paths:
           description: A call needs a cache entry, a queue, a job or a batch that does not exist.
           content: {application/json: {schema: {title: MissingError, allOf: [*Error], properties: {
             error_type: {enum: [NOT_FOUND, QUEUE_NOT_FOUND, QUEUE_EMPTY]},
-            reason: {enum: [key, paused, max_leased, blocked, expiring, rate_limit]}}}}}
+            reason: {enum: [key, paused, max_leased, blocked, expiring, rate_limit, fair_limit]}}}}}
         '409':
           description: A check or a call was refused.
           content: {application/json: {schema: {title: RefusedError, allOf: [*Error], properties: {
             error_type: {enum: [CONFLICT, NOT_A_NUMBER, OVERFLOW, LOCK_LOST, LEASE_LOST]},
-            reason: {enum: [exists, missing, differs, below_zero, held, no_dead, ended, cancelled]}}}}}
+            reason: {enum: [exists, missing, differs, below_zero, held, no_dead, ended, cancelled,
+                            unread, unindexed, parent]}}}}}
 
   /pipeline:
     post:

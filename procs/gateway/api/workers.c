@@ -50,8 +50,10 @@ static int workers_compare(const void *one, const void *other)
 }
 
 /* Writes the consumer of the first sighting, and returns the first one of the next. */
-static const struct workers_sighting *workers_put_one(struct buf *out, const struct workers_sighting *at,
-                                                      const struct workers_sighting *end, uint64_t now_ms)
+static const struct workers_sighting *workers_put_one(struct buf *out,
+                                                      const struct workers_sighting *at,
+                                                      const struct workers_sighting *end,
+                                                      uint64_t now_ms)
 {
     const struct slice consumer = at->consumer;
     uint64_t leased = 0, waiting = 0, since_ms = UINT64_MAX;
@@ -70,7 +72,8 @@ static const struct workers_sighting *workers_put_one(struct buf *out, const str
     return at;
 }
 
-static void workers_answer(struct request *request, struct workers_list *list, bool has_more, uint64_t now_ms)
+static void workers_answer(struct request *request, struct workers_list *list, bool has_more,
+                           uint64_t now_ms)
 {
     const struct workers_sighting *end = list->all + list->count;
     struct buf *out = response_begin(request);
@@ -88,8 +91,9 @@ static void workers_answer(struct request *request, struct workers_list *list, b
 
 int call_workers_list(struct request *request, struct map *map, MDB_txn *txn)
 {
-    const struct waiters_reader reader = {txn, map_database(map, MAP_WAITERS), map_database(map, MAP_WAITING),
-                                          board_cluster_time_ms(request->shared->board), QUEUE_WAIT_LEASE_MS};
+    const struct waiters_reader reader = {
+        txn, map_database(map, MAP_WAITERS), map_database(map, MAP_WAITING),
+        board_cluster_time_ms(request->shared->board), QUEUE_WAIT_LEASE_MS};
     struct queue_view queue;
     bool found, has_more = false;
     int error = queues_find(request, map, txn, &queue, &found);
@@ -99,7 +103,8 @@ int call_workers_list(struct request *request, struct map *map, MDB_txn *txn)
     list->count = 0;
     error = waiters_scan(&reader, queue.line, workers_note_waiter, list);
     if (error == 0)
-        error = queue_scan_items(map, txn, &queue, QUEUE_LEASED, &(struct queue_place){}, workers_note_lease, list, &has_more);
+        error = queue_scan_items(map, txn, &queue, QUEUE_LEASED, &(struct queue_place){},
+                                 workers_note_lease, list, &has_more);
     if (error == 0)
         workers_answer(request, list, has_more, reader.now_ms);
     return error;

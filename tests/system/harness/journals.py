@@ -13,6 +13,15 @@ def signal(client, job, name="go", value="2", key="q", **fields):
     return client.post("/queue/signal", body | fields)
 
 
+def signal_by_key(client, order_key, name="go", value="2", key="q", **fields):
+    body = {"key": key, "order_key": order_key, "signal": name, "value": value}
+    return client.post("/queue/signal", body | fields)
+
+
+def ack(client, lease, **fields):
+    return client.post("/queue/ack", {"key": lease["key"], "id": lease["id"]} | fields)
+
+
 def postpone(client, lease, delay=600):
     expect(client.nack(lease["key"], lease["id"], counts=False, delay=delay), 200)
 

@@ -21,6 +21,7 @@ from harness.snapshots import join_from_snapshot
 
 MIB = 1 << 20
 STEP, SIGNAL = {"step": "a", "value": "1"}, {"signal": "go", "value": "2"}
+SEALED = STEP | {"value": "1" * 20_000}  # more than an item keeps of its journal
 # Texts that a careless server would take for the frame of an entry.
 ODD = [
     {"step": 'a","value":"1"}\n{"step":"b', "value": ' {"step":"b",\n"value": 1e999}\t'},
@@ -210,7 +211,7 @@ def test_peeks_runs_and_failures_have_the_plain_value(api):
     expect(api.queue_remove("q", [job]), 200)
     [run], [failure] = runs(api, "q"), api.get_path("/queue/batch/failures", key="b").data
     assert (run["value"], run["bytes"]) == (failure["value"], failure["bytes"]) == ("v", 1)
-    assert "journal" not in run
+    assert run["journal"] == [{"step": "a"}]
 
 
 # ---- bad input, and rights ----
@@ -286,24 +287,24 @@ def test_only_a_key_that_may_write_to_the_queue_changes_its_journals(tenant):
 
 
 @both_ways
-def test_a_journal_holds_4_mib_and_one_step_may_take_all(api, send):
+def test_steps_fill_a_sixteenth_of_the_cache_and_leave_signals_their_part(api, send):
     job, lease = add(api), take(api)
     size = 4 * MIB - len('{"step":"a","value":"\\\\"}\n')
     body = {"key": "q", "id": lease["id"], "lease": 600, "step": "a"}
-    for answer in (
-        send(api, "/queue/step", body | {"value": text_of(size + 1)}),
-        api.push("q", "v", journal=[STEP | {"value": text_of(size + 1)}]),
-    ):
-        expect_refusal(answer, "journal", error_type="VALUE_TOO_LARGE")
-    expect(send(api, "/queue/step", body | {"value": text_of(size)}), 200)
-    expect_refusal(signal(api, job), "journal", error_type="VALUE_TOO_LARGE")
+    steps = [{"step": name, "value": text_of(size)} for name in "abcd"]
+    too_large = send(api, "/queue/step", body | {"value": text_of(size + 1)})
+    expect_refusal(too_large, "journal", error_type="VALUE_TOO_LARGE")
+    for entry in steps:
+        expect(send(api, "/queue/step", body | entry), 200)
+    expect_refusal(step(api, lease, "e"), "journal", error_type="VALUE_TOO_LARGE")
+    expect(signal(api, job), 200)
     postpone(api, lease, 0)
     popped = take(api, count=1)
-    assert popped["journal"] == popped["items"][0]["journal"] == [STEP | {"value": text_of(size)}]
+    assert popped["journal"] == popped["items"][0]["journal"] == [*steps, SIGNAL]
 
 
 @both_ways
-def test_a_journal_holds_5000_entries(api, send):
+def test_a_journal_holds_5000_signals(api, send):
     def push(count):
         journal = [SIGNAL | {"unique": str(n)} for n in range(count)]
         return send(api, "/queue/push", {"key": "q", "value": "v", "journal": journal})
@@ -312,9 +313,10 @@ def test_a_journal_holds_5000_entries(api, send):
     expect(push(5000), 200)
     expect(push(4999), 200)
     full, last = take(api), take(api)
-    expect(step(api, last, "a"), 200)
+    expect(signal(api, last["job"]), 200)
     for lease in full, last:
-        expect_refusal(step(api, lease, "b"), "journal", error_type="VALUE_TOO_LARGE")
+        expect_refusal(signal(api, lease["job"]), "journal", error_type="VALUE_TOO_LARGE")
+        expect(step(api, lease, "b"), 200)
         expect(signal(api, lease["job"], unique="7"), 200)
 
 
@@ -372,7 +374,7 @@ def leave_journals(client, key):
         add(client, key=key)
     leases = [take(client, key) for _ in range(3)]
     for lease in leases:
-        expect(step(client, lease, "a"), 200)
+        expect(step(client, lease, "a", SEALED["value"]), 200)
     postpone(client, leases[0])
     expect(client.nack(key, leases[1]["id"], dead=True), 200)
     for fields in {"order_key": "k"}, {"order_key": "k"}, {"delay": 600}:
@@ -386,10 +388,10 @@ def expect_journals(client, key, waiting):
         return sorted((item["journal"] for item in items), key=str)
 
     assert journals(key, "ready") == journals(key, "blocked") == [[SIGNAL]]
-    assert journals(key, "leased") == journals(f"{key}.dead", "ready") == [[STEP]]
-    assert journals(key, "delayed") == [[SIGNAL], [STEP]]
+    assert journals(key, "leased") == journals(f"{key}.dead", "ready") == [[SEALED]]
+    assert journals(key, "delayed") == [[SIGNAL], [SEALED]]
     expect(signal(client, waiting, key=key), 200)
-    assert take(client, key)["journal"] == [STEP, SIGNAL]
+    assert take(client, key)["journal"] == [SEALED, SIGNAL]
 
 
 @pytest.mark.long

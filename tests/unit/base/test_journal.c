@@ -18,9 +18,16 @@ Test(journal, each_line_is_an_entry)
     cr_assert(journal_next(&rest, &entry));
     cr_assert(slice_equal(entry, slice_of(STEP, strlen(STEP) - 1)));
     cr_assert(slice_equal(rest, slice_text(SIGNAL)));
-    cr_assert_eq(journal_count(slice_of(NULL, 0)), 0);
-    cr_assert_eq(journal_count(slice_text(STEP SIGNAL UNIQUE)), 3);
-    cr_assert_eq(journal_count(slice_text(STEP "no end")), 2);
+}
+
+Test(journal, steps_and_signals_are_measured_apart)
+{
+    struct journal_size size = {};
+    journal_measure((struct slice){}, &size);
+    journal_measure(slice_text(SIGNAL STEP UNIQUE), &size);
+    journal_measure(slice_text(STEP), &size);
+    cr_assert(size.steps == 2 && size.step_bytes == strlen(STEP STEP));
+    cr_assert(size.signals == 2 && size.signal_bytes == strlen(SIGNAL UNIQUE));
 }
 
 Test(journal, steps_and_unique_signals_are_the_same_whatever_their_values)

@@ -34,6 +34,17 @@ enum {
     CHANGES_is_signalled = POP | NEW_PLACE | SIGNAL,
     CHANGES_has_progress = POP | NEW_PLACE,
     CHANGES_is_nacked = POP | NEW_PLACE | FAILURE,
+    CHANGES_was_restarted = 0,
+    CHANGES_reads_messages = 0,
+    CHANGES_journal_id = 0,
+    CHANGES_sealed_len = 0,
+    CHANGES_sealed_steps = 0,
+    CHANGES_sealed_signals = 0,
+    CHANGES_sealed_signal_len = 0,
+    CHANGES_fair_key = 0,
+    CHANGES_children = 0,
+    CHANGES_child_of = NEW_QUEUE,
+    CHANGES_child_place = NEW_QUEUE,
 };
 
 static struct queue_item expected;
@@ -77,8 +88,10 @@ static void push_full_item(void)
     expected = make_full_item();
     expected.from = slice_of(NULL, 0);
     expected.origin = 0;
+    expected.sealed_len = 0; /* no record has such a part */
     struct command push = command_for(COMMAND_QUEUE_PUSH_OPTIONS, "q");
     push.order_key = expected.order_key;
+    push.fair_key = expected.fair_key;
     push.priority = (int)queue_number_priority(expected.number);
     cr_assert_eq(apply(&push), 0);
     (void)pushed_split(buf_slice(&applier.result.detail), &job);
@@ -117,6 +130,7 @@ static void expect_popped(struct slice detail)
     cr_assert(slice_equal(popped.value, queue_item_value(&expected)));
     cr_assert(slice_equal(popped.journal, queue_item_journal(&expected)));
     cr_assert(slice_equal(popped.order_key, expected.order_key));
+    cr_assert(slice_equal(popped.fair_key, expected.fair_key));
     cr_assert(slice_equal(popped.headers, expected.headers));
     cr_assert_eq(popped.priority, queue_number_priority(expected.number));
 }

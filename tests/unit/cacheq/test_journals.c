@@ -21,7 +21,7 @@ TestSuite(journals, .init = journals_init, .fini = caching_fini, .timeout = 60);
 /* A step of the first lease, under a new name. Its entry has `len` bytes, or a few for 0. */
 static struct command step_command(size_t len)
 {
-    static char entry[LIMIT_JOURNAL_BYTES + 1];
+    static char entry[LIMIT_JOURNAL_ENTRY_BYTES + 1];
     static unsigned steps;
     struct command command = settle_command(COMMAND_QUEUE_STEP, "q", leases, 1);
     const int head = snprintf(entry, sizeof(entry), "{\"step\":\"%u\",\"value\":\"1", steps++);
@@ -78,7 +78,7 @@ Test(journals, a_journal_is_filled_to_its_last_byte_and_a_refusal_changes_nothin
 {
     static const uint64_t limits[][2] = {{SMALL_CACHE_BYTES, SMALL_JOURNAL_BYTES},
                                          {32u << 20, 2u << 20},
-                                         {LIMIT_NONE, LIMIT_JOURNAL_BYTES}};
+                                         {LIMIT_NONE, LIMIT_JOURNAL_SIGNAL_BYTES}};
     for (size_t i = 0; i < sizeof(limits) / sizeof(limits[0]); i++) {
         struct command signal = signal_command(push_job("q", "a", 0));
         (void)take("q", LEASE_MS, 1);

@@ -18,6 +18,10 @@ static const struct {
     {13, API "/queue/new", "{\"key\":\"q\",\"remove_topics\":[\"t\"]}"},
     {13, API "/queue/new", "{\"key\":\"q\",\"max_attempts\":3}"},
     {13, API "/queue/batch/new", "{\"key\":\"b\",\"then\":\"q\",\"always\":true}"},
+    {13, API "/queue/push", "{\"key\":\"q\",\"value\":\"v\",\"fair_key\":\"f\"}"},
+    {13, API "/queue/new", "{\"key\":\"q\",\"fair_max_leased\":1}"},
+    {13, API "/queue/signal",
+     "{\"key\":\"q\",\"order_key\":\"o\",\"signal\":\"n\",\"value\":\"1\"}"},
     {13, API "/cache/set", "{\"key\":\"k\",\"value\":\"v\",\"follow_up\":true}"},
 };
 

@@ -118,6 +118,10 @@ static const struct {
     {COMMAND_QUEUE_STEP, 12,
      "98ccbb" SCOPE "c4016bc414616e20696420776974682032302062797465732e06c4037b7d0ac304"},
     {COMMAND_QUEUE_SIGNAL, 12, "96ccbc" SCOPE "c4016bc4051110120715c4037b7d0a04"},
+    {COMMAND_QUEUE_SIGNAL_OPTIONS, 13,
+     "97ccbd" SCOPE "c4016bc4017600049601c405111012071502c4016f06fd"},
+    {COMMAND_QUEUE_ACK_OPTIONS, 13,
+     "96ccbe" SCOPE "c4016bc414616e20696420776974682032302062797465732e049204c40176"},
     {COMMAND_BATCH_NEW, 10, "97ccb4" SCOPE "c40162c4047468656e1e049401c402702f02c3"},
     {COMMAND_BATCH_SEAL, 10, "94ccb5" SCOPE "c40162c402702f"},
     {COMMAND_BATCH_CANCEL, 10, "94ccb6" SCOPE "c40162c402702f"},
@@ -222,7 +226,7 @@ static struct command sample(enum command_operation operation)
         .must_exist = true,
         .pause = COMMAND_RESUME,
         .error = slice_text("why"),
-        .jobs = slice_text("\x11\x10\x12\x07\x15"),
+        .jobs = slice_text(operation == COMMAND_BATCH_NEW ? "" : "\x11\x10\x12\x07\x15"),
         .to = slice_text("to"),
         .topics = slice_of("t*", 3),
         .removed_topics = slice_of("r", 2),
@@ -323,6 +327,18 @@ Test(command_bytes, each_later_option_has_its_tag_and_its_level)
          "96ccaf" SCOPE "c4016bc400009202c4027b7d"},
         {13, TAKE(.needs_lease = true) "9204c3"},
         {13, BATCH(.always = true) "9203c3"},
+        {13, BATCH(.jobs = {"\x11\x10\x12\x07\x15", 5}) "9204c4051110120715"},
+        {13, PUSH(.fair_key = {"f", 1}) "920bc40166"},
+        {13, NEW(.fair_max_leased = 1, .fair_rate_limit = 2, .fair_rate_ms = 3) "960e010f021003"},
+        {13,
+         {COMMAND_QUEUE_SIGNAL_OPTIONS, .key = {"k", 1}, .is_optional = true,
+          .removes_unstarted = true, .starts = true, .headers = {"{}", 2}, .fair_key = {"f", 1}},
+         "97ccbd" SCOPE "c4016bc40000009a03c304c305c307c4027b7d08c40166"},
+        {13,
+         {COMMAND_QUEUE_ACK_OPTIONS, .key = {"k", 1}, .leases = {"an id with 20 bytes.", 20},
+          .taken = {"t", 1}, .all_read = true, .restarts = true, .result = {"r", 1}},
+         "96ccbe" SCOPE
+         "c4016bc414616e20696420776974682032302062797465732e009801c4017402c303c305c40172"},
     };
     for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++) {
         struct buf bytes;
