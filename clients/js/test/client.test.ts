@@ -205,7 +205,7 @@ describe("arguments", () => {
       }
     }
     const internal = ["adopt", "changesQueue", "include", "prepare", "record", "seal", "send"];
-    expect(unguarded).toEqual(new Set(["close", ...internal]));
+    expect(unguarded).toEqual(new Set(["close", "ackAttempt", ...internal]));
   });
 
   test("set and delete happen only if their conditions hold", async () => {
@@ -506,7 +506,7 @@ describe("workers", () => {
     const handler = async (job: Job) => {
       runs++;
       job.tx.add("own", 1);
-      await db.call("/queue/extend", { key: "own", id: job.attemptId, lease: 0.001 });
+      await db.call("/queue/extend", { key: "own", id: job._attempt.id, lease: 0.001 });
       await vi.waitUntil(() => pops > 1, 60_000);
     };
     const working = queue.work(handler, { concurrency: 2, signal: stop.signal });
@@ -529,7 +529,7 @@ describe("workers", () => {
     const seen: unknown[] = [];
     const handler = async (job: Job) => {
       if (job.attempt > 1) return seen.push("worked");
-      await db.call("/queue/extend", { key: name, id: job.attemptId, lease: 0.001 });
+      await db.call("/queue/extend", { key: name, id: job._attempt.id, lease: 0.001 });
       await vi.waitUntil(async () => (await queue.item(id))?.attempts === 2, 60_000);
       return call(job, db).catch((error: unknown) => seen.push(error));
     };
@@ -592,9 +592,9 @@ describe("workers", () => {
     await queue.push("x");
     const job = await queue.pop();
     const extended = job?.extend(600);
-    job?.lease.watch({ renew: true });
+    job?._attempt.lease.watch({ renew: true });
     await extended;
-    await job?.lease.endRenewals();
+    await job?._attempt.lease.endRenewals();
     expect((await queue.item(job?.id ?? ""))?.due).toBeGreaterThan(500);
   });
 

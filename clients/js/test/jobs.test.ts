@@ -134,7 +134,7 @@ test("a retrial keeps the finished run of the same attempt", async () => {
   async function handler(job: Job): Promise<void> {
     if (attempts.push(job.attempt) < 3) throw new Error("not yet");
     if (attempts.length === 3) {
-      await db.call("/queue/extend", { key: queue.name, id: job.attemptId, lease: 0.001 });
+      await db.call("/queue/extend", { key: queue.name, id: job._attempt.id, lease: 0.001 });
       await vi.waitUntil(
         async () => attempts.length > 3 || (await queue.item(id))?.error === "lease ended",
         patience,
@@ -162,7 +162,7 @@ test.each([
   const attempts: number[] = [];
   async function handler(job: Job): Promise<void> {
     if (attempts.push(job.attempt) === 1) {
-      await db.call("/queue/extend", { key, id: job.attemptId, lease: 0.001 });
+      await db.call("/queue/extend", { key, id: job._attempt.id, lease: 0.001 });
       const other = await db.call("/queue/pop", { key, lease: 600, wait: 20, consumer: "other" });
       await db.call(path, { key, id: (other as { id: string }).id, ...fields });
     }
@@ -184,7 +184,7 @@ test("after a stall, the longer lease outlasts the handler's extend, but not its
     await job.extend(700);
     leases.push(Math.round(((await queue.item(id))?.due ?? 0) / 100));
     if (leases.length === 1) {
-      await db.call("/queue/extend", { key, id: job.attemptId, lease: 0.001 });
+      await db.call("/queue/extend", { key, id: job._attempt.id, lease: 0.001 });
       const other = await db.call("/queue/pop", { key, lease: 600, wait: 20 });
       await db.call("/queue/nack", { key, id: (other as { id: string }).id });
       const realNow = performance.now.bind(performance);
@@ -223,7 +223,7 @@ test.for([
       stop.abort();
       return;
     }
-    await db.call("/queue/extend", { key, id: job.attemptId, lease: 0.001 });
+    await db.call("/queue/extend", { key, id: job._attempt.id, lease: 0.001 });
     other = await db.call("/queue/pop", { key, lease: 600, wait: 20 });
     skip(stall);
   }
@@ -245,7 +245,7 @@ test("after a step has stalled, the next step has a longer lease", async () => {
     await job.step("convert", async () => {
       conversions++;
       skip(1000);
-      await db.call("/queue/extend", { key, id: job.attemptId, lease: 0.001 });
+      await db.call("/queue/extend", { key, id: job._attempt.id, lease: 0.001 });
       await vi.waitUntil(async () => (await queue.item(id))?.attempts === 2, 60_000);
     });
     due = (await queue.item(id))?.due ?? 0;
@@ -393,7 +393,7 @@ test.for(AFTER_A_LOSS)("a handler loses its lease, and %s", async ([name, react,
     await db.get("k", { signal: job.lost });
     await (await fetch("data:,", { signal: job.lost })).text();
     job.lost.throwIfAborted();
-    job.lease.lose(new LeaseLost("an outage"));
+    job._attempt.lease.lose(new LeaseLost("an outage"));
     await react(job);
   }
   await queue.work(handler, { signal: stop.signal, onError });
@@ -432,7 +432,7 @@ test.for([true, false])("a stream with job.lost is open at the loss: %s", async 
   const id = (await queue.push("x")) ?? "";
   async function handler(job: Job): Promise<void> {
     stop.abort();
-    const lose = () => job.lease.lose(new LeaseLost("an outage"));
+    const lose = () => job._attempt.lease.lose(new LeaseLost("an outage"));
     for await (const { reset } of db.watch("progress/", { signal: job.lost })) {
       if (!isOpen) break;
       if (reset) lose();

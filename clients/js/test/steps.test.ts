@@ -430,7 +430,7 @@ test("a mistake in a signal by key does not pass for an ended job", async () => 
 test("a step that gives up after the loss of its lease has not failed for good", async () => {
   const job = (await (await pushed()).queue.pop()) as Job;
   const step = job.step("pay", () => {
-    job.lease.lose(new InsiError("an outage"));
+    job._attempt.lease.lose(new InsiError("an outage"));
     throw new StepFailed("declined");
   });
   await expect(step).rejects.toThrow("step 'pay' was interrupted");

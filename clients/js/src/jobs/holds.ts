@@ -1,7 +1,7 @@
 // `tx.holds(job)`: a transaction that commits only while an attempt has its job.
 
 import { LeaseLost, QueueNotFound, Unavailable } from "../errors.js";
-import type { Job } from "./job.js";
+import type { Attempt } from "./attempt.js";
 import { warnOnce } from "../options.js";
 import { now, unlessAborted } from "../time.js";
 
@@ -9,15 +9,16 @@ import { now, unlessAborted } from "../time.js";
 const BACKLOG_PATIENCE = 5;
 
 /** A backlog lasts while each ordered commit begins before the previous one has succeeded. */
-const backlogs = new WeakMap<Job, { since: number; lastSuccess: number; longestGap: number }>();
+const backlogs = new WeakMap<Attempt, { since: number; lastSuccess: number; longestGap: number }>();
 
 const isGone = (error: unknown) => error instanceof LeaseLost || error instanceof QueueNotFound;
 
 /** Throws unless a commit that holds the job may begin. */
-export function checkHold(job: Job): void {
-  job.checkNotDropped();
+export function checkHold(attempt: Attempt): void {
+  attempt.checkNotDropped();
   // The cluster would lease a returned job again.
-  if (job.isSettled) throw new LeaseLost(`the job of '${job.queue}' was acknowledged or returned`);
+  if (attempt.isSettled)
+    throw new LeaseLost(`the job of '${attempt.queue}' was acknowledged or returned`);
 }
 
 /**
@@ -25,23 +26,24 @@ export function checkHold(job: Job): void {
  * after `timeout` without any success, so that an outage ends all waiting commits.
  */
 export function waitForEarlierHolds(
-  jobs: Job[],
+  attempts: Attempt[],
   timeout: number,
   signal: AbortSignal | undefined,
 ): Promise<void> | undefined {
-  const [began, ahead] = [now(), jobs.flatMap((job) => job.lease.commits ?? [])];
+  const [began, ahead] = [now(), attempts.flatMap((attempt) => attempt.lease.commits ?? [])];
   if (ahead.length === 0) return undefined;
   return unlessAborted(Promise.all(ahead), [signal]).then(() => {
-    if (now() < Math.max(began, ...jobs.map((job) => job.lease.heldAt)) + timeout) return;
+    if (now() < Math.max(began, ...attempts.map((attempt) => attempt.lease.heldAt)) + timeout)
+      return;
     throw new Unavailable("earlier commits that hold the job have timed out");
   });
 }
 
 /** Warns of a lasting backlog, unless one gap, such as an outage, makes up half of it. */
-function noteOrderedSuccess(job: Job, began: number): void {
-  let backlog = backlogs.get(job);
+function noteOrderedSuccess(attempt: Attempt, began: number): void {
+  let backlog = backlogs.get(attempt);
   if (!backlog || began >= backlog.lastSuccess) {
-    backlogs.set(job, (backlog = { since: began, lastSuccess: began, longestGap: 0 }));
+    backlogs.set(attempt, (backlog = { since: began, lastSuccess: began, longestGap: 0 }));
   }
   const time = now();
   backlog.longestGap = Math.max(backlog.longestGap, time - backlog.lastSuccess);
@@ -49,26 +51,26 @@ function noteOrderedSuccess(job: Job, began: number): void {
   if (time - backlog.since <= Math.max(BACKLOG_PATIENCE, 2 * backlog.longestGap)) return;
   warnOnce(
     `commits that hold a job have been waiting for each other for ${BACKLOG_PATIENCE} s`,
-    `(queue '${job.queue}'); if their order does not matter, use holds(job, { ordered: false })`,
+    `(queue '${attempt.queue}'); if their order does not matter, use holds(job, { ordered: false })`,
   );
 }
 
 /** Notes the outcome of a commit whose call at `place` holds the job. */
 export function watchHold(
-  job: Job,
+  attempt: Attempt,
   place: number,
   isOrdered: boolean,
   commit: Promise<unknown>,
 ): void {
   const began = now();
-  job.lease.noteCommit(
+  attempt.lease.noteCommit(
     commit.then(
       () => {
-        job.lease.heldAt = now();
-        if (isOrdered) noteOrderedSuccess(job, began);
+        attempt.lease.heldAt = now();
+        if (isOrdered) noteOrderedSuccess(attempt, began);
       },
       (error: unknown) => {
-        if (isGone(error) && error.call === place) job.noteSeenLoss(error);
+        if (isGone(error) && error.call === place) attempt.noteSeenLoss(error);
       },
     ),
   );

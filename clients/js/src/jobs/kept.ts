@@ -7,7 +7,7 @@
 import { HOLD } from "../line.js";
 import { now, sleep } from "../time.js";
 import type { Tx } from "../transaction.js";
-import type { Job } from "./job.js";
+import type { Attempt } from "./attempt.js";
 
 export interface FinishedStep {
   /** The result, as JSON. */
@@ -20,32 +20,32 @@ export type Unacked = Promise<Tx | undefined>;
 
 /** An attempt that the worker has begun. */
 export interface KeptRun {
-  job: Job;
+  attempt: Attempt;
   unacked: Unacked;
 }
 
-const unrecorded = new WeakMap<Job, Map<string, FinishedStep>>();
+const unrecorded = new WeakMap<Attempt, Map<string, FinishedStep>>();
 
 /** The attempt's finished steps whose commit is in flight, or has found the lease lost. */
-export function unrecordedSteps(job: Job): Map<string, FinishedStep> {
-  const steps = unrecorded.get(job) ?? new Map<string, FinishedStep>();
-  unrecorded.set(job, steps);
+export function unrecordedSteps(attempt: Attempt): Map<string, FinishedStep> {
+  const steps = unrecorded.get(attempt) ?? new Map<string, FinishedStep>();
+  unrecorded.set(attempt, steps);
   return steps;
 }
 
 /** Hands a job the unrecorded steps of its preceding run, and resolves to that run's calls. */
-export async function inherit(job: Job, { job: earlier, unacked }: KeptRun): Unacked {
+export async function inherit(attempt: Attempt, { attempt: earlier, unacked }: KeptRun): Unacked {
   const calls = earlier.heedsLoss || earlier.returning ? undefined : await unacked;
   const steps = unrecorded.get(earlier);
-  if (steps) unrecorded.set(job, new Map(steps));
+  if (steps) unrecorded.set(attempt, new Map(steps));
   return calls;
 }
 
 /** The id that the job's preceding pop has got. An attempt's id ends with the count of pops. */
-const precedingId = (job: Job) => job.attemptId.replace(/\d*$/, (count) => String(+count - 1));
+const precedingId = (attempt: Attempt) => attempt.id.replace(/\d*$/, (count) => String(+count - 1));
 
 /** The part of an id that all attempts of a job share. */
-const itemId = (job: Job) => job.attemptId.replace(/\d*$/, "");
+const itemId = (attempt: Attempt) => attempt.id.replace(/\d*$/, "");
 
 /** The leases for which a worker remembers a stall. Other workers may have the job meanwhile. */
 const STALL_LEASES = 10;
@@ -64,37 +64,37 @@ export class KeptRuns {
   constructor(readonly popsEnded: AbortSignal) {}
 
   /** Begins an attempt with `perform`, which gets the run that the job may inherit from. */
-  begin(job: Job, perform: (earlier: KeptRun | undefined) => Unacked): Unacked {
-    const key = itemId(job);
+  begin(attempt: Attempt, perform: (earlier: KeptRun | undefined) => Unacked): Unacked {
+    const key = itemId(attempt);
     const last = this.#runs.get(key);
     // If another worker has had the job in between, it may have written a part of its work.
-    const earlier = last && last.job.attemptId === precedingId(job) ? last : undefined;
+    const earlier = last && last.attempt.id === precedingId(attempt) ? last : undefined;
     // A handler that runs again needs a longer lease. Otherwise the workers would pass the job
     // around, or each of its steps would cost an attempt.
     const ttl = last
-      ? ttlAfter(last.job, !earlier || unrecorded.has(last.job))
+      ? ttlAfter(last.attempt, !earlier || unrecorded.has(last.attempt))
       : this.#takeStall(key);
-    if (ttl > job.lease.ttl) job.lengthenLease(ttl);
+    if (ttl > attempt.lease.ttl) attempt.lengthenLease(ttl);
     const unacked = perform(earlier);
-    this.#runs.set(key, { job, unacked });
-    void unacked.then((calls) => void this.#forget(key, job, calls));
+    this.#runs.set(key, { attempt, unacked });
+    void unacked.then((calls) => void this.#forget(key, attempt, calls));
     return unacked;
   }
 
   /** A run that has something to pass on stays for one more pop, which may bring its job back. */
-  async #forget(key: string, job: Job, calls: Tx | undefined): Promise<void> {
+  async #forget(key: string, attempt: Attempt, calls: Tx | undefined): Promise<void> {
     let neededTtl = 0;
-    const steps = unrecorded.get(job);
+    const steps = unrecorded.get(attempt);
     // A step that stalls and fails leaves no work, but its error uses a try only within a lease.
-    if (calls || job.leastLease || steps?.size || (steps && job.lease.neededTtl)) {
-      neededTtl = ttlAfter(job, true); // Later, the job's absence would count as part of the stall.
+    if (calls || attempt.leastLease || steps?.size || (steps && attempt.lease.neededTtl)) {
+      neededTtl = ttlAfter(attempt, true); // Later, the job's absence would count as part of the stall.
       await sleep(HOLD, this.popsEnded);
     }
-    if (this.#runs.get(key)?.job !== job) return;
+    if (this.#runs.get(key)?.attempt !== attempt) return;
     this.#runs.delete(key);
     if (!neededTtl) return;
     for (const [other, { until }] of this.#stalls) if (now() >= until) this.#stalls.delete(other);
-    this.#stalls.set(key, { neededTtl, until: now() - HOLD + STALL_LEASES * job.lease.ttl });
+    this.#stalls.set(key, { neededTtl, until: now() - HOLD + STALL_LEASES * attempt.lease.ttl });
   }
 
   #takeStall(key: string): number {
@@ -106,6 +106,6 @@ export class KeptRuns {
 }
 
 /** The seconds of the lease that the attempt after this one needs; 0 if this one has not stalled. */
-function ttlAfter({ lease: { neededTtl }, leastLease }: Job, runsAgain: boolean): number {
+function ttlAfter({ lease: { neededTtl }, leastLease }: Attempt, runsAgain: boolean): number {
   return neededTtl && Math.max(leastLease, runsAgain ? neededTtl : 0);
 }

@@ -1,0 +1,451 @@
+// The state of one attempt at a job. `Job` is what a handler sees of it.
+
+import { describe } from "./describe.js";
+import { Conflict, InsiError, LeaseLost, UpgradePending } from "../errors.js";
+import type { Job } from "./job.js";
+import type { JournalEntry } from "./journal.js";
+import { Lease, type Terms } from "../lease.js";
+import { pickOptions, secondsOf } from "../options.js";
+import { markerOf } from "./parts.js";
+import { Refusals } from "./refusals.js";
+import { resultKey } from "./result.js";
+import { backoff, now, Scope, sleep, type Seconds } from "../time.js";
+import type { JobHeaders, Span } from "../net/tracer.js";
+import { Tx } from "../transaction.js";
+import { post, type CallOptions, type Transport } from "../net/transport.js";
+import { encode, type Value } from "../value.js";
+
+/** An item in the response of a pop. */
+export interface JobBody {
+  id: string;
+  job?: string;
+  value: string;
+  encoding?: string;
+  attempt: number;
+  lease: number;
+  priority?: number;
+  order_key?: string;
+  batch?: string;
+  headers?: JobHeaders;
+  journal?: JournalEntry[];
+  crowded?: boolean;
+}
+
+/** The settings and services that the jobs of one consumer share. */
+export interface Consumer {
+  transport: Transport;
+  /** The seconds for which a result is kept, if the queue keeps results. */
+  results: number | undefined;
+  stopping: AbortSignal;
+  /** Only a worker renews the lease, and so can wait for a refusal to pass. */
+  isWorker?: boolean;
+  /** The name by which the cluster knows a worker. */
+  name?: string;
+  /** Sends a plain ack together with those of the worker's other jobs. */
+  ack?: (attemptId: string) => Promise<void>;
+  /** Receives the errors that no call throws. */
+  report: (error: unknown, job: Job) => void;
+}
+
+export interface NackOptions extends CallOptions {
+  /** The seconds until the job can be popped again. */
+  delay?: Seconds | undefined;
+  /** Why the attempt has failed. The job keeps 1 KiB of its text and stack, which `items` shows. */
+  error?: unknown;
+}
+
+/** All that an attempt knows of its steps. */
+interface StepsOfAttempt {
+  readonly isWorking: boolean;
+  checkComplete(): void;
+}
+
+/** The seconds for which a commit that gets 507 is retried. */
+const SPACE_WAIT = 300;
+
+/**
+ * Calls `note` whenever somebody reads that the signal has aborted. Listeners do not count, because
+ * a `fetch` that has long ended leaves one behind.
+ */
+function onAbortSeen(signal: AbortSignal, note: () => void): void {
+  function isAborted(): boolean {
+    const aborted = Reflect.get(Object.getPrototypeOf(signal) as AbortSignal, "aborted", signal);
+    if (aborted) note();
+    return aborted;
+  }
+  function throwIfAborted(): void {
+    if (isAborted()) throw signal.reason;
+  }
+  Object.defineProperties(signal, {
+    aborted: { get: isAborted, configurable: true },
+    throwIfAborted: { value: throwIfAborted, configurable: true, writable: true },
+  });
+}
+
+/** Names a job in a log line. */
+export const sourceOf = (job: Job) =>
+  `queue '${job.queue}', job ${job.id ?? job._attempt.id}, attempt ${job.attempt}`;
+
+/** A job, from its pop until it is settled. */
+export class Attempt {
+  readonly job: Job;
+  readonly queue: string;
+  readonly id: string;
+  readonly consumer: Consumer;
+  readonly lease: Lease;
+  /** The ack, and the calls that commit with it. */
+  readonly tx: Tx;
+  /** The value that the handler has returned or set. It may have any type. */
+  result: unknown;
+  /**
+   * Whether the handler has used `lost` or seen a call for the job fail, and so may have returned
+   * without doing its work.
+   */
+  heedsLoss = false;
+  /** The call of `postpone` or `fail`, which the handler may not have awaited. */
+  returning: Promise<void> | undefined;
+  /** The time at which the handler exceeds `jobTimeout`. */
+  deadline = Infinity;
+  /** The seconds of a lease that outlasts the stall of an earlier run, or 0. */
+  leastLease = 0;
+  readonly #transport: Transport;
+  #steps: StepsOfAttempt | undefined;
+  #isSettled = false;
+  #wasReturned = false;
+  #isDropped = false;
+  #isLossSeen = false;
+  #isResultLost = false;
+  #ownAck: Promise<void> | undefined;
+  #timeoutError: LeaseLost | undefined;
+  #stopping: Scope | undefined;
+  #spaceWaits: { since: number; count: number } | undefined;
+  #refusals: Refusals | undefined;
+  #span: Span | undefined;
+  #failure: { error: unknown } | undefined;
+
+  constructor(job: Job, consumer: Consumer, body: JobBody, ttl: number, sentAt: number) {
+    const { transport } = consumer;
+    this.job = job;
+    this.queue = job.queue;
+    this.id = body.id;
+    this.consumer = consumer;
+    this.#transport = transport;
+    this.tx = new Tx(transport).ackAttempt(this);
+    this.lease = new Lease(transport, this.#leaseTerms(ttl), sentAt + Math.min(body.lease, ttl));
+  }
+
+  // ---- the worker
+
+  get stopping(): AbortSignal {
+    // The job's own signal takes the listeners that a handler leaves behind away with it.
+    this.#stopping ??= new Scope(this.consumer.stopping);
+    if (this.#isSettled) this.#stopping.detach();
+    return this.#stopping.signal;
+  }
+
+  /** Ends the handler's time. Only the worker's nack may follow. */
+  expire(error: LeaseLost): void {
+    this.#timeoutError = error;
+    this.#drop();
+    this.lease.lose(error);
+  }
+
+  /**
+   * Makes a call for this job, which a worker repeats while a proxy refuses it. A call that
+   * blocks other jobs is repeated only as long as at a stop.
+   */
+  retryRefusals<Result>(call: () => Promise<Result>, blocksOthers = false): Promise<Result> {
+    const { isWorker, stopping, report } = this.consumer;
+    if (!isWorker) return call();
+    this.#refusals ??= new Refusals(this.#transport, this.lease.ttl, (error) =>
+      report(error, this.job),
+    );
+    return this.#refusals.retry(call, () => blocksOthers || stopping.aborted);
+  }
+
+  async #call(send: () => Promise<unknown>): Promise<void> {
+    try {
+      await this.retryRefusals(send);
+    } catch (error) {
+      if (error instanceof LeaseLost) this.lease.lose(error);
+      throw error;
+    }
+  }
+
+  warn(text: string): void {
+    console.warn("insi: %s: %s", sourceOf(this.job), text);
+  }
+
+  // ---- steps
+
+  /** From now on, the steps can forbid an ack, and calls of `tx`. */
+  watchSteps(steps: StepsOfAttempt): void {
+    this.#steps = steps;
+  }
+
+  get isInStep(): boolean {
+    return this.#steps?.isWorking ?? false;
+  }
+
+  // ---- the lease
+
+  /** The signal for the handler. The library's own checks use `lease.lost`. */
+  watchLoss(): AbortSignal {
+    this.heedsLoss = true;
+    const { lost } = this.lease;
+    if (!Object.hasOwn(lost, "aborted")) onAbortSeen(lost, () => (this.#isLossSeen = true));
+    return lost;
+  }
+
+  /** Notes that a call of the handler has found the job gone. */
+  noteSeenLoss(error: InsiError): void {
+    this.heedsLoss = this.#isLossSeen = true;
+    this.lease.lose(error);
+  }
+
+  async extend(lease: number, options?: CallOptions): Promise<void> {
+    this.#checkTime();
+    const ttl = this.leastLease ? Math.max(lease, this.leastLease) : lease;
+    const fields = { key: this.queue, id: this.id, lease: ttl };
+    const policy = { signal: options?.signal, effect: "keyed", semaphore: "extensions" } as const;
+    const send = () =>
+      this.#call(() => this.#transport.send(post("/queue/extend", fields), policy));
+    await this.#noteSeenFailure(this.lease.extend(ttl, send, options?.signal));
+  }
+
+  /** The longer lease begins with the next renewal. The handler's `extend` cannot undo it. */
+  lengthenLease(ttl: number): void {
+    this.leastLease = ttl;
+    this.lease.changeTerms(this.#leaseTerms(ttl));
+  }
+
+  #leaseTerms(ttl: number): Terms {
+    const fields = { key: this.queue, id: this.id, lease: ttl };
+    const expired = () =>
+      new LeaseLost(`the lease of a job of '${this.queue}' ended before it was renewed`);
+    return { path: "/queue/extend", fields, ttl, expired };
+  }
+
+  #noteSeenFailure(call: Promise<void>): Promise<void> {
+    return call.catch((error: unknown) => {
+      this.heedsLoss = true;
+      if (error instanceof LeaseLost && !this.#isSettled) this.noteFailure(error);
+      if (error instanceof LeaseLost && !this.consumer.isWorker) this.endSpan();
+      throw error;
+    });
+  }
+
+  // ---- checks that throw LeaseLost
+
+  /** The cluster would accept the calls of an attempt until the next one begins. */
+  #checkTime(): void {
+    if (this.#timeoutError) throw this.#timeoutError;
+  }
+
+  checkNotDropped(): void {
+    if (this.#isDropped) throw new LeaseLost(`the job was returned to '${this.queue}'`);
+  }
+
+  checkMayAck(): void {
+    this.checkNotDropped();
+    this.#steps?.checkComplete();
+  }
+
+  /** A handler that has seen the loss may have stopped early, but an ack would still count. */
+  async checkLossUnseen(who = "the handler"): Promise<void> {
+    if (!this.#isLossSeen) return;
+    await this.#ownAck?.catch(() => undefined); // The handler may not have awaited its ack.
+    if (this.#isSettled) return;
+    const cause: unknown = this.lease.lost.reason;
+    throw new LeaseLost(`${who} returned after the loss of its lease`, { cause });
+  }
+
+  // ---- what commits with the ack
+
+  setResult(value: Value): void {
+    if (this.consumer.results === undefined) {
+      throw new TypeError(`the queue '${this.queue}' keeps no results; open it with { results }`);
+    }
+    if (this.#isSettled) throw new TypeError("the job is over; set its result before the ack");
+    this.result = value;
+  }
+
+  /** The call that stores the result, if the queue keeps results and this one is a value. */
+  resultCall(): object | undefined {
+    const ttl = this.consumer.results;
+    if (ttl === undefined) return undefined;
+    try {
+      if (!this.job.id) throw new UpgradePending("a result needs release 0.4.0 on all nodes");
+      const value = encode({ value: (this.result ?? "") as Value });
+      return { call: "/cache/set", key: resultKey(this.queue, this.job.id), ...value, ttl };
+    } catch (error) {
+      this.reportLostResult(error as Error);
+      return undefined;
+    }
+  }
+
+  reportLostResult(cause: Error): void {
+    if (this.consumer.results === undefined || this.#isResultLost) return;
+    this.#isResultLost = true;
+    const error = new InsiError(`the result is not stored: ${cause.message}`, { cause });
+    this.consumer.report(error, this.job);
+  }
+
+  // ---- acks
+
+  /** The ack of the handler. */
+  async ack(options?: CallOptions): Promise<void> {
+    await (this.#ownAck = this.#noteSeenFailure(this.complete(options)));
+  }
+
+  /** The ack of the worker, whose failure the handler does not see. */
+  async complete(options?: CallOptions): Promise<void> {
+    if (this.#wasReturned) throw new LeaseLost(`the job was returned to '${this.queue}'`);
+    this.#steps?.checkComplete();
+    this.tx.seal();
+    if (this.lease.commits) await this.lease.commits;
+    const hasMarker = !this.#isSettled && markerOf(this.job);
+    const isPlain = this.tx.size === 1 && this.consumer.results === undefined && !hasMarker;
+    const share = options?.signal ? undefined : this.consumer.ack; // A signal ends all acks.
+    const ack = () => {
+      this.checkMayAck(); // The handler's time may end between two attempts.
+      const fields = { key: this.queue, id: this.id };
+      return share?.(this.id) ?? this.#transport.write("/queue/ack", fields, options);
+    };
+    if (isPlain) await this.#call(ack);
+    else if (!this.tx.isCommitted) await this.inSpan(() => this.tx.send(options));
+    this.settle();
+  }
+
+  /** Pauses after a commit has got 507, and resolves to whether it should be retried. */
+  async waitForSpace(cause: InsiError, signal: AbortSignal | undefined): Promise<boolean> {
+    const { isWorker, stopping, report } = this.consumer;
+    const waits = (this.#spaceWaits ??= { since: now(), count: 0 });
+    if (!isWorker || now() >= waits.since + SPACE_WAIT || this.#isSettled) return false;
+    if (++waits.count === 1) {
+      const message = `retrying the commit for up to ${SPACE_WAIT} s: ${cause.message}`;
+      report(new InsiError(message, { cause }), this.job);
+    }
+    const scope = new Scope(stopping, this.lease.lost, signal);
+    return sleep(backoff(waits.count, 0.1, 2), scope.signal).finally(() => scope.detach());
+  }
+
+  // ---- nacks
+
+  async nack(options?: NackOptions): Promise<void> {
+    this.#checkTime();
+    await this.failAttempt(options);
+  }
+
+  /** The nack of the worker, which also follows a timeout. */
+  async failAttempt(given?: NackOptions): Promise<void> {
+    this.noteFailure(given?.error ?? "the job was returned");
+    this.settle();
+    this.#wasReturned = true; // The cluster would still take an ack.
+    const names = ["delay", "error", "signal"];
+    const options: NackOptions = pickOptions(`nack({ ${names.join(", ")} })`, given, names);
+    const { delay, error } = options;
+    const fields = { delay, error: error === undefined ? undefined : describe(error) };
+    await this.lease.endRenewals();
+    await this.#sendNack(fields, options);
+  }
+
+  async postpone(delay: Seconds, options?: CallOptions): Promise<void> {
+    const fields = () => ({ delay: secondsOf("postpone", delay), counts: false });
+    await (this.returning = this.#return(3, "postponing a job", fields, options));
+  }
+
+  async fail(error: unknown, options?: CallOptions): Promise<void> {
+    this.noteFailure(error);
+    const fields = { dead: true, error: error === undefined ? undefined : describe(error) };
+    this.returning = this.#return(4, "failing a job", () => fields, options).catch(
+      (cause: unknown) => {
+        if (!(cause instanceof Conflict)) throw cause;
+        // The job keeps this text in place of the handler's.
+        const { message, status, reason } = cause;
+        throw new Conflict(`${message}; the job has failed: ${fields.error ?? ""}`, {
+          status,
+          reason,
+        });
+      },
+    );
+    await this.returning;
+  }
+
+  /** Returns a job that was not begun. The attempt counts only in a cluster before 0.4.0. */
+  async giveBack(): Promise<void> {
+    this.settle();
+    const request = post("/queue/nack", { key: this.queue, id: this.id, counts: false });
+    const mayRepeat = (error: unknown) => !(error instanceof UpgradePending);
+    try {
+      await this.retryRefusals(
+        () => this.#transport.send(request, { effect: "keyed", mayRepeat }),
+        true,
+      );
+    } catch (error) {
+      if (mayRepeat(error)) throw error;
+      await this.nack();
+    }
+  }
+
+  /** If the nack fails, the job stays open, so that a worker counts the attempt as failed. */
+  async #return(
+    level: 3 | 4,
+    what: string,
+    fields: () => object,
+    options?: CallOptions,
+  ): Promise<void> {
+    this.#checkTime();
+    this.#drop();
+    await this.#transport.needLevel(level, what, options);
+    await this.lease.endRenewals();
+    await this.#sendNack(fields(), options);
+    this.settle();
+  }
+
+  /** Makes sure that nothing of this attempt commits. The cluster would still take an ack. */
+  #drop(): void {
+    this.#isDropped = this.#wasReturned = true;
+    this.tx.seal();
+  }
+
+  #sendNack(fields: object, options: CallOptions | undefined): Promise<void> {
+    const body = { key: this.queue, id: this.id, ...fields };
+    return this.#call(() => this.#transport.write("/queue/nack", body, options));
+  }
+
+  // ---- the span
+
+  startSpan(): void {
+    const { queue: name, headers, id: job, attempt } = this.job;
+    this.#span = this.#transport.tracer?.start({ type: "process", name, headers, job, attempt });
+  }
+
+  inSpan<Result>(task: () => Result): Result {
+    return this.#span ? this.#span.run(task) : task();
+  }
+
+  /** The span shows the first error that ends the attempt. */
+  noteFailure(error: unknown): void {
+    this.#failure ??= { error };
+  }
+
+  endSpan(): void {
+    this.#span?.end(this.#failure ?? {});
+    this.#span = undefined;
+  }
+
+  // ---- the end
+
+  get isSettled(): boolean {
+    return this.#isSettled;
+  }
+
+  settle(): void {
+    this.#isSettled = true;
+    this.tx.seal();
+    this.lease.stop();
+    this.#stopping?.detach();
+    if (!this.consumer.isWorker) this.endSpan(); // A worker's handler may continue after an ack.
+  }
+}
