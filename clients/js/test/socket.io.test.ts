@@ -19,14 +19,10 @@ const PATIENCE = 60_000;
 /** Only heartbeats of the same process are compared, so a busy machine delays them all. */
 const FAST = { heartbeatInterval: 50, heartbeatTimeout: 1000 };
 
-const old = (await import(`${process.env.INSI_LIBRARY_070 ?? ""}/socket.io.js`)) as {
-  createAdapter: typeof createAdapter;
-};
-
 /** A server with one socket in the namespace /chat, and the news that this has received. */
-async function start(options: InsiAdapterOptions, create = createAdapter) {
+async function start(options: InsiAdapterOptions) {
   const http = createServer().listen(0, "127.0.0.1");
-  const io = new Server(http, { adapter: create(options) });
+  const io = new Server(http, { adapter: createAdapter(options) });
   const chat = io.of("/chat").on("who", (reply: (id?: string) => void) => reply(socket.id));
   await once(http, "listening");
   const socket = dial(`http://127.0.0.1:${(http.address() as AddressInfo).port}/chat`, {
@@ -150,16 +146,7 @@ test("an outage of any length makes no server count as gone", async () => {
   expect(await list).toEqual([a.id, b.id]);
 });
 
-test("a server that was blocked for long enough to count as gone reports that", async () => {
-  const onError = vi.fn();
-  const options = { topic: "blocked", ...FAST };
-  const [a] = await Promise.all([start({ ...options, onError }), start(options)]);
-  await a.meets(2);
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, FAST.heartbeatTimeout + 100);
-  await vi.waitUntil(() => String(onError.mock.calls).includes("heartbeatTimeout"), PATIENCE);
-});
-
-test("so does one that was cut off", async () => {
+test("a server that was silent for long enough to count as gone reports that", async () => {
   const [options, onError, { route, hold }] = [{ topic: "cut", ...FAST }, vi.fn(), gate()];
   const [a] = await Promise.all([start(options), start({ ...options, onError, fetch: route })]);
   await a.meets(2);
@@ -170,7 +157,7 @@ test("so does one that was cut off", async () => {
   await a.meets(2);
 });
 
-test("a silent server counts for 15 s, also with 0.8.0, and requests outlast that", async () => {
+test("a silent server counts for 15 s, and requests outlast that", async () => {
   const { chat, online, id } = await start({ topic: "silent" });
   await online();
   const began = performance.now();
@@ -331,50 +318,4 @@ test("a message comes once although a proxy has replaced its success by 413", as
   await vi.waitUntil(() => b.news.length > 0, PATIENCE);
   await a.chat.timeout(PATIENCE).emitWithAck("who");
   expect(b.news).toEqual([item]);
-});
-
-test("servers with 0.7.0 and with this library work together", async () => {
-  const options = {
-    topic: "deploy",
-    onError: vi.fn(),
-    heartbeatInterval: 200,
-    heartbeatTimeout: PATIENCE,
-  };
-  const before = await start(options, old.createAdapter);
-  await before.meets(1);
-  const [a, b] = await Promise.all([start(options), start(options)]);
-  const after = await start(options, old.createAdapter);
-  const servers = [before, a, b, after];
-  const ids = new Set(servers.map(({ id }) => id));
-  await Promise.all(servers.map(({ meets }) => meets(4)));
-  // 0.7.0 drops a server that does not keep sending heartbeats in the namespace.
-  const beats = new Map<string, number>();
-  for await (const event of client().subscribe("deploy")) {
-    if (event.type === "gap") continue;
-    const { uid, nsp, type } = JSON.parse(event.data as string) as Record<string, unknown>;
-    if (nsp === "/chat" && type === 2) beats.set(String(uid), (beats.get(String(uid)) ?? 0) + 1);
-    if ([...beats.values()].filter((count) => count >= 5).length === servers.length) break;
-  }
-
-  const large = "x".repeat(1_000_000);
-  for (const { chat, online, id } of servers) {
-    expect(await chat.adapter.serverCount()).toBe(4);
-    chat.emit("news", large);
-    expect(new Set(await online())).toEqual(ids);
-    expect(new Set((await chat.timeout(PATIENCE).emitWithAck("who")) as string[])).toEqual(ids);
-    expect(new Set([id, ...((await chat.serverSideEmitWithAck("who")) as string[])])).toEqual(ids);
-  }
-  for (const { news } of servers) expect(news.filter((item) => item === large)).toHaveLength(4);
-
-  const larger = "x".repeat(10_000_000);
-  a.chat.emit("news", larger);
-  await vi.waitUntil(() => b.news.at(-1) === larger, PATIENCE);
-
-  await b.io.close();
-  await before.meets(3);
-  await Promise.all([before.io.close(), after.io.close()]);
-  expect(await a.online()).toEqual([a.id]);
-  await a.online(); // It follows whatever was sent while the others were heard.
-  expect((await overhear("deploy", 5)).filter((event) => event.includes("nsp"))).toEqual([]);
-  expect(options.onError).not.toHaveBeenCalled();
 });

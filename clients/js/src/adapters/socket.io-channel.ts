@@ -19,7 +19,6 @@ import { inBackground } from "../net/tracer.js";
 export type Receiver = (message: Message) => void;
 
 interface Request {
-  nsp: string;
   /** The message's place in the topic, once it has come back. */
   position?: number;
   answered: Set<string>;
@@ -68,8 +67,6 @@ export class Channel {
   #isFailing = false;
   /** Whether it has reported a silence since its last heartbeat came back. */
   #isSilenceReported = false;
-  #legacyBeatAt = now();
-  #pulsedAt = now();
 
   constructor(
     readonly client: Client,
@@ -89,13 +86,11 @@ export class Channel {
 
   join(nsp: string, receiver: Receiver): void {
     this.#receivers.set(nsp, receiver);
-    this.#greetLegacy([nsp]);
   }
 
   async leave(nsp: string, receiver: Receiver): Promise<void> {
     if (this.#receivers.get(nsp) !== receiver) return;
     this.#receivers.delete(nsp);
-    if (this.#members.hasLegacy(nsp)) this.send({ type: Type.ADAPTER_CLOSE, nsp });
     if (this.isOpen) return;
     this.send({ type: Type.ADAPTER_CLOSE });
     // Handlers of `disconnect` may have asked who is left.
@@ -110,10 +105,8 @@ export class Channel {
     this.#publish(content).catch(this.report);
   }
 
-  /** Only the responses to 0.7.0 name the namespace, which that release needs. */
-  respond({ nsp, version, data }: Message, type: number, fields: Data = {}): void {
-    const response = { type, data: { ...fields, requestId: data?.requestId } };
-    this.send(version || nsp === undefined ? response : { ...response, nsp });
+  respond({ data }: Message, type: number, fields: Data = {}): void {
+    this.send({ type, data: { ...fields, requestId: data?.requestId } });
   }
 
   /**
@@ -127,7 +120,7 @@ export class Channel {
     onResponse: (data: Data) => void,
     onAck?: (packet: unknown) => void,
   ): Promise<void> {
-    const [requestId, { nsp }, answered] = [randomId(), content, new Set<string>()];
+    const [requestId, answered] = [randomId(), new Set<string>()];
     const wait = timeout ?? this.#defaultWait;
     if (onAck) {
       this.#acks.set(requestId, ({ uid, data }) => answered.has(uid) && onAck(data?.packet));
@@ -135,7 +128,7 @@ export class Channel {
     }
     let timers: ReturnType<typeof setTimeout>[] = [];
     const outcome = new Promise<void>((resolve, reject) => {
-      const request: Request = { nsp, answered, onResponse, resolve, reject };
+      const request: Request = { answered, onResponse, resolve, reject };
       if (this.#stop.signal.aborted) {
         this.#endUnheard(request, new Closed("the server is closed"));
         return;
@@ -144,7 +137,7 @@ export class Channel {
       const expire = () => reject(this.#timeoutOf(request));
       const timer = setTimeout(expire, wait);
       // Socket.IO has its own timer for acknowledgements, so the only server must answer sooner.
-      timers = [timer, setTimeout(() => this.#isAlone(nsp) && resolve(), wait / 2)];
+      timers = [timer, setTimeout(() => this.#isAlone && resolve(), wait / 2)];
       if (timeout === undefined) {
         // Silence is measured by the members' clock, which is slow on a busy server.
         const began = this.#members.clock;
@@ -165,9 +158,9 @@ export class Channel {
   }
 
   /** The number of other servers. A server that has just started waits up to `timeout` ms. */
-  async count(nsp: string, timeout = this.#defaultWait): Promise<number> {
+  async count(timeout = this.#defaultWait): Promise<number> {
     if (this.isOpen) await sleep(timeout / 1000, this.#meeting.signal);
-    return this.#members.of(nsp).length;
+    return this.#members.of().length;
   }
 
   get #defaultWait(): number {
@@ -175,13 +168,12 @@ export class Channel {
     return Math.min(Math.max(wait, SHORTEST_WAIT), LONGEST_TIMER * 1000);
   }
 
-  #isAlone(nsp: string): boolean {
-    return this.#members.isComplete && this.#members.of(nsp).length === 0;
+  get #isAlone(): boolean {
+    return this.#members.isComplete && this.#members.of().length === 0;
   }
 
   #publish(content: Content): Promise<number> {
-    const prefersWhole = !this.#members.isComplete || this.#members.hasLegacy();
-    return this.#track(this.#outbox.send(content, prefersWhole));
+    return this.#track(this.#outbox.send(content));
   }
 
   #track<Result>(work: Promise<Result>): Promise<Result> {
@@ -191,14 +183,14 @@ export class Channel {
     return work;
   }
 
-  #missing({ nsp, position, answered }: Request): number | undefined {
+  #missing({ position, answered }: Request): number | undefined {
     if (position === undefined || !this.#members.isComplete) return undefined;
-    return this.#members.of(nsp, position).filter((uid) => !answered.has(uid)).length;
+    return this.#members.of(position).filter((uid) => !answered.has(uid)).length;
   }
 
   /** Ends a request that can get no response. The only server needs none. */
-  #endUnheard({ nsp, resolve, reject }: Request, error: unknown): void {
-    if (this.#isAlone(nsp)) resolve();
+  #endUnheard({ resolve, reject }: Request, error: unknown): void {
+    if (this.#isAlone) resolve();
     else reject(error);
   }
 
@@ -220,7 +212,6 @@ export class Channel {
   }
 
   readonly #pulse = (): void => {
-    this.#reportBlock();
     if (!this.isOpen && this.#requests.size === 0) return;
     this.#outbox.sendHeartbeat(this.#heartbeat(), this.#stop.signal).then(
       (isSent) => (this.#isFailing &&= !isSent),
@@ -229,33 +220,14 @@ export class Channel {
         this.#isFailing = true;
       },
     );
-    const { interval, legacyInterval } = this.timing;
-    if ((now() - this.#legacyBeatAt) * 1000 + interval < legacyInterval) return;
-    this.#greetLegacy();
-    this.#legacyBeatAt = now();
   };
 
-  /** Servers with an earlier release count a blocked one as gone without notifying it. */
-  #reportBlock(): void {
-    const silence = Math.round((now() - this.#pulsedAt) * 1000);
-    this.#pulsedAt = now();
-    if (silence <= this.timing.timeout || this.#members.of("/").length === 0) return;
-    this.#reportSilence(`this server was blocked for ${silence} ms`);
-  }
-
   /** The others cannot tell a silent server from a killed one, so only this one can warn. */
-  #reportSilence(finding: string): void {
+  #reportSilence(): void {
     const effect = "so the others may have left it out of requests; raise heartbeatTimeout";
-    if (!this.#isSilenceReported) this.report(new InsiError(`${finding}, ${effect}`));
+    if (!this.#isSilenceReported)
+      this.report(new InsiError(`this server has counted as gone, ${effect}`));
     this.#isSilenceReported = true;
-  }
-
-  /** 0.7.0 expects heartbeats in each namespace. */
-  #greetLegacy(namespaces: Iterable<string> = this.#receivers.keys()): void {
-    for (const nsp of namespaces) {
-      if (this.#receivers.has(nsp) && this.#members.hasLegacy(nsp))
-        this.send({ type: Type.HEARTBEAT, nsp });
-    }
   }
 
   /** A server that starts during an outage has no caller to fail, so it keeps trying. */
@@ -268,7 +240,6 @@ export class Channel {
       let timer;
       try {
         await events.ready();
-        this.#pulsedAt = now();
         unref((timer = setInterval(this.#pulse, this.timing.interval)));
         for await (const event of events) this.#deliver(event);
         return;
@@ -290,9 +261,7 @@ export class Channel {
         throw new InsiError("broadcasts may be lost; see events.retention");
       }
       const piece = decode(event.data);
-      const isNew = this.#members.hear(piece, ++this.#position);
-      const greets = !piece.version && (isNew || piece.type === Type.INITIAL_HEARTBEAT);
-      if (greets && piece.nsp !== undefined) this.#greetLegacy([piece.nsp]);
+      this.#members.hear(piece, ++this.#position);
       const message = this.#assembler.add(piece);
       if (message?.uid === this.#uid) this.#onEcho(message, event);
       else if (message) this.#onMessage(message);
@@ -323,12 +292,11 @@ export class Channel {
   async #recall(first: TopicEvent): Promise<void> {
     const wasLate = (now() - this.#startedAt) * 1000 > this.timing.interval;
     await this.#members.recall(this.client, first, wasLate, this.#stop.signal).catch(this.report);
-    this.#greetLegacy();
     this.#review();
   }
 
   #onMessage(message: Message): void {
-    const { uid, version, type, nsp, data = {} } = message;
+    const { uid, type, nsp, data = {} } = message;
     const { requestId = "" } = data;
     if (RESPONSES.includes(type)) {
       const request = this.#requests.get(requestId);
@@ -341,11 +309,11 @@ export class Channel {
     } else if (type === Type.ADAPTER_CLOSE) {
       this.#review();
     } else if (type === Type.GONE) {
-      if (data.gone === this.#uid) this.#reportSilence("this server has counted as gone");
+      if (data.gone === this.#uid) this.#reportSilence();
     } else if (nsp !== undefined) {
       const receiver = this.#receivers.get(nsp);
       if (receiver) receiver(message);
-      else if (version && requestId) this.respond(message, Type.NO_NAMESPACE);
+      else if (requestId) this.respond(message, Type.NO_NAMESPACE);
     }
   }
 }

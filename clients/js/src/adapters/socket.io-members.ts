@@ -8,16 +8,13 @@ import type { Client, TopicEvent } from "../index.js";
 import { decode, Type, type Message } from "./socket.io-messages.js";
 import { ownProcess, stateOf, type ProcessId } from "./socket.io-process.js";
 
-/** All in milliseconds. The library of 0.7.0 sends and expects heartbeats by `legacyInterval`. */
+/** In milliseconds. */
 export interface Timing {
   interval: number;
   timeout: number;
-  legacyInterval: number;
 }
 
 interface Member {
-  /** A member with 0.7.0 is one namespace of a server. Any other one answers for all. */
-  nsp: string | undefined;
   /** The position of its first message. It receives what follows that. */
   since: number;
   timeout: number;
@@ -36,11 +33,7 @@ const SILENCE = 15_000;
 
 export function timingOf(interval: number | undefined, timeout: number | undefined): Timing {
   const every = interval ?? Math.min(1000, (timeout ?? Infinity) / 3);
-  return {
-    interval: every,
-    timeout: timeout ?? Math.max(SILENCE, every * 3),
-    legacyInterval: interval ?? 5000,
-  };
+  return { interval: every, timeout: timeout ?? Math.max(SILENCE, every * 3) };
 }
 
 export class Members {
@@ -76,29 +69,19 @@ export class Members {
   }
 
   /** The uids of the servers that must answer a request at this position. */
-  of(nsp: string, position = Infinity): string[] {
-    const concerns = (member: Member) =>
-      !member.hasLeft && member.since < position && (member.nsp ?? nsp) === nsp;
+  of(position = Infinity): string[] {
+    const concerns = (member: Member) => !member.hasLeft && member.since < position;
     return [...this.#members].filter(([, member]) => concerns(member)).map(([uid]) => uid);
   }
 
-  /** Whether a server has 0.7.0, in this namespace or in any. */
-  hasLegacy(name?: string): boolean {
-    for (const { nsp, hasLeft } of this.#members.values()) {
-      if (!hasLeft && nsp !== undefined && nsp === (name ?? nsp)) return true;
-    }
-    return false;
-  }
-
-  /** Notes a message of `age` milliseconds. Returns whether its sender is a new member. */
-  hear({ uid, version, type, nsp, data }: Message, position: number, age = 0): boolean {
-    if (uid === this.ownUid) return false;
+  /** Notes a message of `age` milliseconds. */
+  hear({ uid, type, data }: Message, position: number, age = 0): void {
+    if (uid === this.ownUid) return;
     const known = this.#members.get(uid);
-    const leaves = type === Type.ADAPTER_CLOSE && (!version || nsp === undefined);
-    // Only a heartbeat shows that a server subscribes. 0.7.0 takes any message for one.
-    if (!known && version && !data?.timeout && !leaves) return false;
+    const leaves = type === Type.ADAPTER_CLOSE;
+    // Only a heartbeat shows that a server subscribes.
+    if (!known && !data?.timeout && !leaves) return;
     const member = known ?? {
-      nsp: version ? undefined : nsp,
       since: position,
       timeout: Math.max(data?.timeout ?? 0, this.timing.timeout),
       deadline: -Infinity,
@@ -109,7 +92,6 @@ export class Members {
     member.deadline = Math.max(member.deadline, this.#clock - age + member.timeout);
     member.hasLeft ||= leaves;
     this.#members.set(uid, member);
-    return !known;
   }
 
   /** Advances the clock by one heartbeat. Returns the uids of those that were silent too long. */
@@ -120,7 +102,7 @@ export class Members {
       member.hasLeft ||= !wasHeard && stateOf(member.process, this.ownProcess) === "ended";
       if (this.#clock + this.timing.interval <= member.deadline) continue;
       this.#members.delete(uid);
-      if (!member.hasLeft && member.nsp === undefined) silent.push(uid);
+      if (!member.hasLeft) silent.push(uid);
     }
     this.#clock += this.timing.interval;
     return silent;
@@ -170,6 +152,6 @@ export class Members {
 
   /** Each server sends a heartbeat within this time. */
   get #window(): number {
-    return Math.max(this.timing.timeout, this.timing.legacyInterval + this.timing.interval);
+    return Math.max(this.timing.timeout, RETURN * this.timing.interval);
   }
 }

@@ -1,14 +1,12 @@
 // The messages between Socket.IO servers, and their form as events.
 //
-// They are those of socket.io-adapter's ClusterAdapter, which the library of 0.7.0 uses. That
-// library ignores fields that it does not know, and messages without `nsp`.
+// The types below 100 are those of socket.io-adapter's ClusterAdapter.
 
 import { tagOf } from "../options.js";
 import type { ProcessId } from "./socket.io-process.js";
 import { now } from "../time.js";
 
 export const Type = {
-  INITIAL_HEARTBEAT: 1,
   HEARTBEAT: 2,
   BROADCAST: 3,
   SOCKETS_JOIN: 4,
@@ -21,10 +19,10 @@ export const Type = {
   BROADCAST_CLIENT_COUNT: 11,
   BROADCAST_ACK: 12,
   ADAPTER_CLOSE: 13,
-  /** The response of a server that lacks the namespace. 0.7.0 has none from here on. */
+  /** The response of a server that lacks the namespace. */
   NO_NAMESPACE: 100,
   PART: 101,
-  /** The sender has counted a silent server as gone. 0.8.0 ignores this message. */
+  /** The sender has counted a silent server as gone. */
   GONE: 102,
 } as const;
 
@@ -46,7 +44,7 @@ export interface Data {
 
 export interface Content {
   type: number;
-  /** The namespace. A heartbeat or a close without one stands for the whole server. */
+  /** The namespace of a call. Other messages concern the whole server. */
   nsp?: string;
   data?: Data;
   part?: { id: number; offset: number; total: number; text: string };
@@ -54,10 +52,9 @@ export interface Content {
 
 export interface Message extends Content {
   uid: string;
-  /** 0.7.0 sends none. */
-  version?: number;
 }
 
+/** Each message names the version of its format. */
 const VERSION = 2;
 
 /** The seconds after which the next part cannot come any more: a client's longest timeout. */

@@ -115,7 +115,7 @@ class InsiAdapter extends Adapter {
   override async serverCount(): Promise<number> {
     const counted = this.#counted;
     this.#counted = undefined;
-    return counted ?? 1 + (await this.#channel.count(this.#namespace.name, this.#timeout));
+    return counted ?? 1 + (await this.#channel.count(this.#timeout));
   }
 
   override async fetchSockets(opts: BroadcastOptions): Promise<unknown[]> {
