@@ -1,5 +1,5 @@
 // The stores with their real frameworks, on two servers. beside-redis.js has more.
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout } from "node:timers/promises";
 
 import express, { type RequestHandler } from "express";
 import { rateLimit } from "express-rate-limit";
@@ -63,6 +63,29 @@ describe("express-session", () => {
     expect(await store.length()).toBe(0);
   });
 
+  test.each(["/", "/unawaited", "/twice", "/stream"])("%s waits for its save", async (path) => {
+    let saves = 0;
+    const slow = client({
+      async fetch(url, init) {
+        // This write ends well after a response that leaves at once has arrived.
+        if (init.method === "POST") await setTimeout(100);
+        return fetch(url, init).finally(() => init.method === "POST" && saves++);
+      },
+    });
+    const store = new SessionStore({ client: slow, prefix: "held/" });
+    const options = { store, secret: "s", resave: false, saveUninitialized: false };
+    const url = await site(session(options), async ({ session }, response) => {
+      session.visits = 1;
+      if (path !== "/") session.save();
+      if (path === "/twice") session.visits = await setTimeout(10, 2);
+      if (path === "/stream") response.write("first");
+      else response.redirect("/home");
+    });
+    const response = await fetch(url + path, { redirect: "manual" });
+    expect(saves).toBe(path === "/twice" ? 2 : 1);
+    expect((await response.body?.getReader().read())?.done).toBe(false);
+  });
+
   test("ttl applies to a cookie that does not expire, and disableTouch leaves it", async () => {
     const options = { client: client(), prefix: "untouched/" };
     const daysLeft = async () => ((await options.client.cache.get("untouched/id"))?.ttl ?? 0) / DAY;
@@ -110,6 +133,7 @@ describe("express-rate-limit", () => {
     expect(Number(refused[0]?.headers.get("retry-after")) / DAY).toBeCloseTo(7);
 
     const store = new RateStore();
+    store.init(options);
     await store.decrement(key);
     expect((await store.get(key))?.totalHits).toBe(19);
     await store.resetKey(key);
@@ -118,6 +142,15 @@ describe("express-rate-limit", () => {
     expect((await fetch(a)).status).toBe(200);
     await store.resetAll();
     expect(await store.get(key)).toBeUndefined();
+  });
+
+  test("stacked limiters with different windows count apart", async () => {
+    const limiter = (limit: number, days: number) =>
+      rateLimit({ limit, windowMs: days * DAY * 1000, store: new RateStore({ prefix: "two/" }) });
+    const url = await site(limiter(9, 1), limiter(3, 2), (_, response) => response.end());
+    const statuses = [];
+    while (statuses.length < 4) statuses.push((await fetch(url)).status);
+    expect(statuses).toEqual([200, 200, 200, 429]);
   });
 });
 
@@ -133,7 +166,7 @@ describe("all stores", () => {
       await Promise.all([sessions.set("k", data(1)), rates.increment("k")]);
     }
     await Promise.all([a.sessions.clear(), b.rates.resetAll()]);
-    expect(await keysOf("own/")).toEqual(["a/rate/k", "b/session/k"]);
+    expect(await keysOf("own/")).toEqual(["a/rate/60000/k", "b/session/k"]);
   });
 
   test("errors keep their class, but have no status for a framework to send", async () => {
@@ -227,7 +260,7 @@ describe("all stores", () => {
     ]);
     const pair = [{ status: "fulfilled" }, { reason: expect.any(ValueTooLarge) as unknown }];
     expect(outcomes).toMatchObject([...pair, ...pair]);
-    expect([await sessions.get("id"), await keyv.get("k")]).toEqual([data(1), undefined]);
+    expect([await sessions.get("id"), await keyv.get("k")]).toEqual([data(1), "1"]);
   });
 
   test("saves and touches that take turns share requests", async () => {
@@ -316,7 +349,7 @@ describe("all stores", () => {
     const { rule, db } = firewalled();
     const sessions = new SessionStore({ client: db, prefix: "undone/session/" });
     const rates = new RateStore({ client: db, prefix: "undone/rate/" });
-    const keyv = new KeyvInsi({ client: db, prefix: "undone/keyv" });
+    const keyv = new KeyvInsi({ client: db, prefix: "undone/keyv", evict: true });
     for (const key of ["a", "b", "kept"]) {
       await Promise.all([sessions.set(key, data(1)), rates.increment(key), keyv.set(key, "1")]);
     }
@@ -337,7 +370,7 @@ describe("all stores", () => {
       ["kept", "1"],
     ]);
     rule.pattern = undefined;
-    const left = ["keyv/kept", "rate/b", "rate/kept", "session/b", "session/kept"];
+    const left = ["keyv/kept", "rate/60000/b", "rate/60000/kept", "session/b", "session/kept"];
     await vi.waitFor(async () => expect(await keysOf("undone/")).toEqual(left), 60_000);
   });
 
@@ -358,7 +391,7 @@ describe("all stores", () => {
   });
 
   test("a deletion that the token has no right to does not hide its key for ever", async () => {
-    const { token } = await client().createToken(600, { rights: ["read"] });
+    const { token } = await client().createToken(600, { rights: ["read"], prefix: "read-only/" });
     const writer = new KeyvInsi({ prefix: "read-only/" });
     const reader = new KeyvInsi({ client: client({ token }), prefix: "read-only/" });
     // Keyv does that when it reads an entry just after its time.

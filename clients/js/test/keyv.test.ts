@@ -62,7 +62,7 @@ describe.each([
       ];
       expect(await keyv.setMany(entries)).toEqual([true, true]);
       const stored = await Array.fromAsync(client.cache.list(`release ${release}/many/`));
-      expect(stored.map(({ ttl = 0 }) => Math.round(ttl / 100))).toEqual([5, 864]);
+      expect(stored.map(({ ttl = 0 }) => Math.round(ttl / 100))).toEqual([5, 400 * 864]);
       expect(await keyv.getMany(["a", "none", "b"])).toEqual([1, undefined, 2]);
       expect(await keyv.hasMany(["a", "none"])).toEqual([true, false]);
       expect(await keyv.deleteMany(["a", "none"])).toEqual(release === 5 ? false : [true, false]);
@@ -97,7 +97,7 @@ test("an entry lasts for its ttl, and at most for maxTtl", async () => {
 test("without maxTtl, only the cluster limits a ttl", async () => {
   const keyv = new Keyv({ store: store(), namespace: "days" });
   for (const [days, kept] of [
-    [0, 1],
+    [0, 400],
     [14, 14],
     [1e9, 400],
     [500, 400],
@@ -118,16 +118,14 @@ test("clear removes its own namespace and nothing else, also without Keyv's pref
   expect(await client.cache.get("foreign")).toBeDefined();
 });
 
-test("getMany reads more keys than one call takes, and works with nodes of 0.3.0", async () => {
+test("getMany reads more keys than one call takes", async () => {
   const calls: string[] = [];
   const current = new KeyvInsi({ fetch: (url, init) => (calls.push(url), fetch(url, init)) });
-  const old = new KeyvInsi({ fetch: (url, init) => fetch(url.replace("batchget", "none"), init) });
-  await old.set("1000", "x");
+  await store().set("1000", "x");
   const keys = Array.from({ length: 1001 }, (_, number) => String(number));
   expect(await current.getMany(keys)).toEqual([...Array<undefined>(1000), "x"]);
   expect(calls.length).toBeLessThan(4);
-  expect(await old.getMany(["0", "1000"])).toEqual([undefined, "x"]);
-  await Promise.all([current.disconnect(), old.disconnect()]);
+  await current.disconnect();
 });
 
 test("keys of any length work, also in getMany and the iterator", async () => {
@@ -142,18 +140,13 @@ test("keys of any length work, also in getMany and the iterator", async () => {
   for (const key of keys) expect(await keyv.delete(key)).toBe(true);
 });
 
-test("a value that cannot be stored takes the old one away", async () => {
-  const keyv = new Keyv({ store: store(), namespace: "large" });
+test.each([undefined, true])("only with evict is a value a mere copy: %s", async (evict) => {
+  const keyv = new Keyv({ store: new KeyvInsi({ client, evict }), namespace: "large" });
   await keyv.set("k", "old");
+  const entry = await client.call<{ evict?: boolean }>("/cache/get?key=keyv/large/large:k");
+  expect(entry.evict).toBe(evict);
   expect(await keyv.set("k", "x".repeat(4_200_000))).toBe(false);
-  expect(await keyv.get("k")).toBeUndefined();
-});
-
-test.each([undefined, false])("entries are marked unless evict is false: %s", async (evict) => {
-  const set = vitest.vi.spyOn(client.cache, "set");
-  await new KeyvInsi({ client, evict }).set("marked", "1");
-  expect(set.mock.lastCall?.[2]?.evict).toBe(evict ?? true);
-  set.mockRestore();
+  expect(await keyv.get("k")).toBe(evict ? undefined : "old");
 });
 
 test("disconnect closes only a client of the store's own", async () => {
