@@ -92,16 +92,19 @@ def test_a_job_that_deletes_itself_writes_all(shop):
     assert shop.words("acked") == shop.words("late") == ["delete"]
 
 
-def test_a_job_that_is_deleted_after_an_exception_keeps_its_earlier_writes(shop):
-    """ThrottlesExceptions::deleteWhen does this."""
-    (shop.folder / "app/Forgiving.php").write_text("""<?php namespace App; class Forgiving {
-        function handle($job, $next) {
-            try { $next($job); } catch (\\Exception) { $job->delete(); }
-        }
-    }""")
-    shop.evaluate("Scripted::dispatch(['throw'])->through([new App\\Forgiving()]);")
+@pytest.mark.parametrize("sequel", ["$job->delete();", ""])
+def test_a_job_whose_exception_a_middleware_catches_writes_nothing(shop, sequel):
+    """ThrottlesExceptions::deleteWhen deletes such a job."""
+    (shop.folder / "app/Forgiving.php").write_text(f"""<?php namespace App; class Forgiving {{
+        function handle($job, $next) {{
+            try {{ $next($job); }} catch (\\Exception) {{ {sequel} }}
+        }}
+    }}""")
+    for step in "throw", "ok":
+        shop.evaluate(f"Scripted::dispatch(['{step}'])->through([new App\\Forgiving()]);")
     shop.work_until_idle()
-    assert [shop.words(key) for key in ("acked", "late", "failed")] == [["throw"], [], []]
+    assert shop.words("ran") == ["throw", "ok"]
+    assert [shop.words(key) for key in ("acked", "late", "failed")] == [["ok"], ["ok"], []]
 
 
 def test_a_job_has_at_most_4_mib_in_any_alphabet(shop):
