@@ -38,6 +38,13 @@ bool queue_journal_next(struct queue_journal *walk, struct slice *entry)
     return journal_next(&walk->rest, entry);
 }
 
+MDB_val queue_journal_first_key(uint8_t bytes[QUEUE_JOURNAL_NAME_BYTES], uint64_t id)
+{
+    bytes_put_key_u64(bytes, id);
+    bytes[sizeof(id)] = UINT8_MAX - 1;
+    return (MDB_val){sizeof(id) + 1, bytes};
+}
+
 MDB_val queue_journal_name_key(uint8_t bytes[QUEUE_JOURNAL_NAME_BYTES], uint64_t id,
                                struct slice identity)
 {

@@ -5,6 +5,7 @@
  *
  *   journals   id(8) offset(8)       -> entries     whole lines, from that byte of the journal on
  *              id(8) ff hash(16)     -> nothing     the SHA-256 of each identity among them
+ *              id(8) fe              -> value       the job's first one, if a restart has replaced it
  *
  * A journal takes its id from those of queues, and shares their databases "owners" and "deleted".
  * So a job that moves copies none of these records. */
@@ -33,6 +34,7 @@ struct queue_journal {
 bool queue_journal_next_part(struct queue_journal *walk, struct slice *part);
 bool queue_journal_next(struct queue_journal *walk, struct slice *entry);
 
+MDB_val queue_journal_first_key(uint8_t bytes[QUEUE_JOURNAL_NAME_BYTES], uint64_t id);
 MDB_val queue_journal_name_key(uint8_t bytes[QUEUE_JOURNAL_NAME_BYTES], uint64_t id,
                                struct slice identity);
 

@@ -33,7 +33,7 @@ int restarts_judge(const struct cacheq *cacheq, const struct apply_context *cont
 {
     struct queue_journal walk = {cacheq->map, context->txn, .item = item};
     struct slice entry, unread_message = {};
-    bool has_unread = false;
+    bool has_unread = false, is_late = false;
 
     out->has_read_message = false;
     if (item->sealed_signals == 0) {
@@ -44,12 +44,13 @@ int restarts_judge(const struct cacheq *cacheq, const struct apply_context *cont
         const bool is_unread = journal_is_unread(entry, walk.count - 1, ack->taken);
         has_unread |= is_unread;
         out->has_read_message |= !is_unread && journal_is_message(entry);
-        if (is_unread && unread_message.len == 0 && journal_is_message(entry))
+        if (is_unread && unread_message.len == 0 && journal_is_message(entry)) {
             unread_message = entry;
+            is_late = walk.count > item->kept_signals;
+        }
     }
-    /* A job that has read messages before its restart may have missed this one only by its time. */
-    const bool reads =
-        out->has_read_message || (item->reads_messages != 0 && item->is_signalled != 0);
+    /* A job that has read messages before its restart may have missed a later one by its time. */
+    const bool reads = out->has_read_message || (item->reads_messages != 0 && is_late);
     out->action = ack->restarts                      ? RESTARTS_AGAIN
                   : unread_message.len > 0 && !reads ? RESTARTS_BURY
                   : has_unread && ack->all_read      ? RESTARTS_REFUSE
@@ -62,16 +63,18 @@ int restarts_judge(const struct cacheq *cacheq, const struct apply_context *cont
 
 /* Builds the data of the new item. */
 static int restarts_collect(const struct cacheq *cacheq, MDB_txn *txn, const struct command *ack,
-                            struct queue_item *item, struct buf *data)
+                            struct slice value, struct queue_item *item, struct buf *data)
 {
-    const struct slice value = ack->restarts ? ack->value : queue_item_value(item);
     struct queue_journal walk = {cacheq->map, txn, .item = item};
     struct slice entry;
 
     (void)buf_append(data, value.data, value.len); /* the buffer keeps an error */
+    item->kept_signals = 0;
     while (queue_journal_next(&walk, &entry)) {
-        if (journal_is_unread(entry, walk.count - 1, ack->taken))
-            CHECK(buf_append(data, entry.data, entry.len + 1) == 0);
+        if (!journal_is_unread(entry, walk.count - 1, ack->taken))
+            continue;
+        CHECK(buf_append(data, entry.data, entry.len + 1) == 0);
+        item->kept_signals++;
     }
     item->data = buf_slice(data);
     item->journal_len = data->len - value.len;
@@ -84,15 +87,22 @@ int restarts_begin(struct cacheq *cacheq, const struct apply_context *context,
                    const struct restarts_verdict *verdict)
 {
     struct queue_item item = job->item;
-    struct buf data;
+    struct buf data, first;
 
     buf_init(&data, LIMIT_BODY_MAX);
+    buf_init(&first, LIMIT_BODY_MAX);
     int error = departures_report_restart(cacheq, context, queue, job, ack);
     if (error == 0)
-        error = restarts_collect(cacheq, context->txn, ack, &item, &data);
+        error = sealed_get_first_value(cacheq, context->txn, &item, &first);
+    const struct slice value = ack->restarts ? ack->value : buf_slice(&first);
+    if (error == 0)
+        error = restarts_collect(cacheq, context->txn, ack, value, &item, &data);
+    /* Only a job with an order key can get a message. */
+    if (error == 0 && item.order_key.len > 0 && !slice_equal(value, buf_slice(&first)))
+        error = sealed_put_first_value(cacheq, context, &queue->scope, &item, buf_slice(&first));
     if (error == 0)
         error = order_unlist_dead(cacheq, context->txn, queue, &item);
-    apply_copies(context, data.len);
+    apply_copies(context, data.len + first.len);
     item.pushed_ms = context->stamp_ms;
     item.error = (struct slice){};
     item.has_lease_ended = false;
@@ -105,5 +115,6 @@ int restarts_begin(struct cacheq *cacheq, const struct apply_context *context,
     if (error == 0)
         error = ready_offer(cacheq, context, queue, &item);
     buf_fini(&data);
+    buf_fini(&first);
     return error;
 }

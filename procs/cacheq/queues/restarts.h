@@ -1,7 +1,10 @@
 /* restarts.h - what an ack does to a job that has unread signals, or shall begin again.
  *
  * A message (base/model/journal.h) must not end with its job. So the job begins again if it reads
- * messages. If it has read none, its handler may know no such name, and would run for ever. */
+ * messages. If it has read none, its handler may know no such name, and would run for ever.
+ *
+ * It then has its first value again. That of a later restart is the state of work that has ended,
+ * such as a cart that was just paid. */
 #ifndef INSI_PROCS_CACHEQ_RESTARTS_H
 #define INSI_PROCS_CACHEQ_RESTARTS_H
 

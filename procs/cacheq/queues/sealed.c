@@ -102,6 +102,31 @@ int sealed_unfold(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_
     return walk.error;
 }
 
+int sealed_get_first_value(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_item *item,
+                           struct buf *out)
+{
+    uint8_t bytes[QUEUE_JOURNAL_NAME_BYTES];
+    MDB_val key = queue_journal_first_key(bytes, item->journal_id), stored;
+
+    int error = item->journal_id != 0 ? map_error_of(mdb_get(txn, cacheq->journals, &key, &stored))
+                                      : E_NOT_FOUND;
+    const struct slice value =
+        error == 0 ? slice_of(stored.mv_data, stored.mv_size) : queue_item_value(item);
+    CHECK(buf_append(out, value.data, value.len) == 0);
+    return error == E_NOT_FOUND ? 0 : error;
+}
+
+int sealed_put_first_value(struct cacheq *cacheq, const struct apply_context *context,
+                           const struct scope *scope, struct queue_item *item, struct slice value)
+{
+    uint8_t bytes[QUEUE_JOURNAL_NAME_BYTES];
+
+    int error = queues_new_id(cacheq, context, scope, &item->journal_id);
+    return error != 0 ? error
+                      : sealed_put(cacheq, context->txn,
+                                   queue_journal_first_key(bytes, item->journal_id), value);
+}
+
 int sealed_abandon(struct cacheq *cacheq, MDB_txn *txn, const struct queue_item *item)
 {
     return item->journal_id != 0 ? queues_abandon(cacheq, txn, item->journal_id, 0, QUEUES_NO_LINE)

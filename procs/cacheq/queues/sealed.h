@@ -20,6 +20,13 @@ int sealed_has_entry(const struct cacheq *cacheq, MDB_txn *txn, const struct que
 int sealed_unfold(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_item *item,
                   struct buf *out);
 
+/* Appends the value that the job had before any restart. */
+int sealed_get_first_value(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_item *item,
+                           struct buf *out);
+/* Keeps that value for an item whose journal has no id. */
+int sealed_put_first_value(struct cacheq *cacheq, const struct apply_context *context,
+                           const struct scope *scope, struct queue_item *item, struct slice value);
+
 /* Leaves the records of a journal that has ended to QUEUE_SWEEP. They stay readable until then. */
 int sealed_abandon(struct cacheq *cacheq, MDB_txn *txn, const struct queue_item *item);
 

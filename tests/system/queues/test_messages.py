@@ -124,6 +124,30 @@ def test_a_message_that_comes_just_before_the_ack_restarts_its_job(api):
     expect(api.pop("q"), 404, "QUEUE_EMPTY")
 
 
+def test_a_late_message_never_finds_the_state_of_a_job_that_has_ended(api):
+    send_message(api)
+    for state in "one item", "two items":
+        lease = take(api)
+        expect(step(api, lease, "long", value=f'"{"x" * 20_000}"'), 200)
+        expect(ack(api, lease, taken=[0], restart=state), 200)
+        send_message(api)
+    lease = take(api)
+    assert lease["value"] == "two items"
+    send_message(api, "3")
+    expect(ack(api, lease, taken=[0]), 200)
+    assert take(api)["value"] == "first"
+
+
+def test_a_job_that_has_read_messages_gets_one_new_life_for_a_later_one(api):
+    send_message(api)
+    expect(ack(api, take(api), taken=[0], restart="idle"), 200)
+    lease = take(api)
+    send_message(api)
+    postpone(api, lease)  # the signal is no news to the last run
+    expect(ack(api, take(api)), 200)
+    expect(ack(api, take(api)), 409, "LEASE_LOST")
+
+
 @both_ways
 def test_a_job_that_reads_no_message_becomes_a_dead_letter_that_names_it(api, send):
     job = send_message(api)["job"]

@@ -36,6 +36,7 @@ enum {
     CHANGES_is_nacked = POP | NEW_PLACE | FAILURE,
     CHANGES_was_restarted = 0,
     CHANGES_reads_messages = 0,
+    CHANGES_kept_signals = 0,
     CHANGES_journal_id = 0,
     CHANGES_sealed_len = 0,
     CHANGES_sealed_steps = 0,

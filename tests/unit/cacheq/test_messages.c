@@ -198,6 +198,7 @@ static void draw_ack(struct attempt *attempt)
     ack.taken = slice_of(taken, sizeof(taken));
     ack.all_read = drawn_chance(4);
     ack.restarts = drawn_chance(5);
+    ack.value = slice_of("new", ack.restarts ? drawn_below(4) : 0);
     const bool is_applied = drawn_apply(&ack, ack.all_read ? E_CONFLICT : 0);
     const bool is_done = is_applied && applier.result.detail.len == sizeof(uint64_t) &&
                          bytes_get_u64(applier.result.detail.data) == last_index; /* no repeat */
