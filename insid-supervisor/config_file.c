@@ -253,3 +253,22 @@ int config_file_create(const char *path, enum config_template kind)
     free(text);
     return error;
 }
+
+void config_file_drop_lease(const char *path)
+{
+    struct buf text;
+    struct stat info;
+    /* The new file is private, and would take the place of a link. */
+    if (lstat(path, &info) != 0 || !S_ISREG(info.st_mode) || info.st_uid != geteuid())
+        return;
+    buf_init(&text, CONFIG_FILE_BYTES_MAX);
+    if (file_read(&text, path) == 0 && buf_append_byte(&text, '\0') == 0 &&
+        strlen((char *)text.data) + 1 == text.len &&
+        config_template_drop_lease((char *)text.data) &&
+        file_replace(path, slice_text((char *)text.data)) == 0 &&
+        chmod(path, info.st_mode & ALLPERMS) == 0)
+        fprintf(stderr, "insid: %s: deleted the outdated line 'reads: lease'\n", path);
+    if (text.data)
+        explicit_bzero(text.data, text.cap);
+    buf_fini(&text);
+}

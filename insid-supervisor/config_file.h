@@ -64,4 +64,8 @@ int config_file_share_without_secrets(const struct config_file *file);
  * error to stderr. */
 int config_file_create(const char *path, enum config_template kind);
 
+/* Applies config_template_drop_lease to the file. If that fails, reading the file reports the
+ * line. */
+void config_file_drop_lease(const char *path);
+
 #endif

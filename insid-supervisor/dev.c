@@ -26,8 +26,10 @@ int dev_make_config(void)
     /* The folder has secrets, and usually lies in a project's repository. */
     if (access(DEV_IGNORE, F_OK) != 0 && file_replace(DEV_IGNORE, slice_text("*\n")) != 0)
         fprintf(stderr, "insid: warning: cannot write %s: %s\n", DEV_IGNORE, strerror(errno));
-    if (access(DEV_CONFIG, F_OK) == 0)
+    if (access(DEV_CONFIG, F_OK) == 0) {
+        config_file_drop_lease(DEV_CONFIG);
         return 0;
+    }
     return config_file_create(DEV_CONFIG, CONFIG_TEMPLATE_DEVELOPMENT) == 0 ? 0 : E_IO;
 }
 

@@ -17,6 +17,7 @@
 #include "base/model/token.h"
 #include "base/os/file.h"
 #include "base/os/path.h"
+#include "insid-supervisor/config_file.h"
 
 #define INIT_DATA "node0" /* the folder of the node in CONFIG_TEMPLATE_SINGLE */
 
@@ -76,8 +77,10 @@ static void init_check_volume(const char *path)
 int init_make_config(const char *path)
 {
     bool has_data = path_has_data(INIT_DATA); /* first, because the file comes before it */
-    if (!init_is_missing(path))
+    if (!init_is_missing(path)) {
+        config_file_drop_lease(path);
         return 0;
+    }
     if (has_data) {
         fprintf(stderr,
                 "insid: ./" INIT_DATA " has the data of a node, but %s is missing; put that file "

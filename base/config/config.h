@@ -45,7 +45,7 @@ struct config_rate {
     uint64_t burst; /* defaults to limit */
 };
 
-enum config_reads { CONFIG_READS_LEASE, CONFIG_READS_READINDEX };
+enum config_reads { CONFIG_READS_READINDEX, CONFIG_READS_UNSAFE_LEASE };
 
 struct config_pem {
     char *path; /* NULL if not set */
@@ -62,7 +62,8 @@ struct config {
     char *instance_secret_file;   /* NULL if not set, or already read */
     char *instance_secret_source; /* the file that it was read from; NULL: none */
     char *root_prefix;
-    char *root_prefix_file; /* like instance_secret_file */
+    char *root_prefix_file;                        /* like instance_secret_file */
+    char *root_prefix_source, *node_secret_source; /* like instance_secret_source */
     char *default_leader;
     char *data_dir;
     char *run_dir; /* "" if not set: <dataDir>/<node-id>/run */
@@ -185,6 +186,9 @@ void config_fini(struct config *config);
 
 const struct config_node *config_find_node(const struct config *config, const char *id);
 
+/* Whether anybody could guess instanceSecret: it is that of the example, or only white space. */
+bool config_has_public_secret(const struct config *config);
+
 /* Returns gateway.processes; if that is 0, half of cores_count(), at least 1 and at most
  * LIMIT_GATEWAYS. */
 unsigned config_gateway_count(const struct config *config);
@@ -200,6 +204,10 @@ enum config_template {
 
 /* Returns the text of a commented configuration with new random secrets; the caller frees it. */
 char *config_template(enum config_template kind);
+
+/* Deletes the line "reads: lease" from a text of a release before 2.0.0, if insid has written that
+ * text for a node of its own: DEVELOPMENT or SINGLE. Returns whether it has done so. */
+bool config_template_drop_lease(char *text);
 
 #define CONFIG_RAFT_PORT 2222
 #define CONFIG_HTTP_PORT 8443

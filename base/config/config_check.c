@@ -8,6 +8,7 @@
 #include <strings.h>
 
 #include "base/check.h"
+#include "base/os/loopback.h"
 
 /* The default limits.maxBody grows to this many times a given limits.maxValue: JSON may need six
  * bytes for each byte of a value (\u0041), and the other fields need space too. It does not grow
@@ -240,6 +241,31 @@ static void config_note_history(struct config_reader *reader, const struct confi
                     "the history is off; also set history.maxAge, such as 48h", "");
 }
 
+bool config_has_public_secret(const struct config *config)
+{
+    const char *secret = config->instance_secret;
+    return secret && (strcmp(secret, "example-instance-secret") == 0 ||
+                      secret[strspn(secret, " \t\n\v\f\r")] == '\0');
+}
+
+static void config_check_secret(struct config_reader *reader, const struct config *config)
+{
+    const char *path = config->instance_secret_source ? "instanceSecretFile" : "instanceSecret";
+    for (unsigned i = 0; config_has_public_secret(config) && i < config->node_count; i++) {
+        const struct config_node *node = &config->nodes[i];
+        const char *const hosts[] = {node->raft.host, node->http.host, node->admin.host};
+        for (unsigned j = 0; j < sizeof(hosts) / sizeof(hosts[0]); j++) {
+            if (!hosts[j] || loopback_is_named(hosts[j]))
+                continue;
+            config_report(reader, reader->lines[config_index_of(path)], path,
+                          "anybody can guess this secret, and %s listens on %.64s; write a long "
+                          "random one, or listen only on 127.0.0.1",
+                          node->id, hosts[j]);
+            return;
+        }
+    }
+}
+
 static void config_check_leader(struct config_reader *reader, const struct config *config)
 {
     if (config->default_leader && config->node_count > 0 &&
@@ -299,6 +325,7 @@ void config_check(struct config_reader *reader, const struct config *config)
     config_check_reach(reader, config);
     config_check_leader(reader, config);
     if (reader->reading->role == CONFIG_FOR_NODE) { /* insic would print them at each call */
+        config_check_secret(reader, config);
         config_note_new_scope(reader, config);
         config_note_log_level(reader, config);
         config_note_history(reader, config);

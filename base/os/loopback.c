@@ -16,6 +16,17 @@ bool loopback_is(const struct sockaddr *address)
     return address->sa_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr);
 }
 
+bool loopback_is_named(const char *host)
+{
+    const struct addrinfo hints = {.ai_flags = AI_NUMERICHOST};
+    struct addrinfo *found;
+    if (getaddrinfo(host, nullptr, &hints, &found) != 0)
+        return strcasecmp(host, "localhost") == 0;
+    const bool is_loopback = loopback_is(found->ai_addr);
+    freeaddrinfo(found);
+    return is_loopback;
+}
+
 void loopback_warn(const char *setting, const char *host, const struct sockaddr *address,
                    socklen_t len)
 {

@@ -388,7 +388,7 @@ static void replica_make_core(struct replica *replica, const struct wal_state *s
         .self = replica->group.raft_id,
         .election_timeout_ns = config->raft.election_timeout_ms * NS_PER_MS,
         .heartbeat_ns = config->raft.heartbeat_ms * NS_PER_MS,
-        .reads = config->raft.reads == CONFIG_READS_LEASE ? RAFT_READS_LEASE : RAFT_READS_INDEX,
+        .reads = config->raft.reads == CONFIG_READS_READINDEX ? RAFT_READS_INDEX : RAFT_READS_LEASE,
         .first_start = state->is_new,
         .term = state->term,
         .vote = state->vote,

@@ -51,6 +51,7 @@ def test_it_passes_the_linter_and_has_the_version_of_the_server():
         ({"restore": {"file": "archive/.."}}, "file"),
         ({"restore": {"file": "a.insi", "before": "7"}}, "restore.before needs"),
         ({"restore": {"file": "archive/first"}, "archive": {"enabled": True}}, "a new directory"),
+        ({"config": {"raft": {"reads": "lease"}}}, "config.raft.reads: 'lease' lets"),
         ({"config": {"dataDir": "/data"}}, "config.dataDir: the chart sets"),
         ({"config": {"cache": {"maxBytes": "much"}}}, "config.cache.maxBytes must be a size"),
         ({"config": {"cache": {"maxBytes": "1GiB"}}}, "must be at least 2191Mi"),

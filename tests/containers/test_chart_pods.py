@@ -22,7 +22,7 @@ from harness.writers import Writers
 
 pytestmark = pytest.mark.timeout(900)
 
-MISFITS = ("setting_too_large", "config_open_to_others", "map_not_on_tmpfs")
+MISFITS = ("setting_too_large", "secret_closed", "map_not_on_tmpfs")
 OTHER_CONFIG = {"limits": {"requestTimeout": "6s"}}
 
 

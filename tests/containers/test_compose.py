@@ -105,7 +105,7 @@ def test_three_nodes_keep_data_and_secrets_when_all_return_at_other_addresses(pr
     token = re.search(r"insi_\S+", added.stdout)[0]
     for name in NODES:
         expect(project.client(name, token).set(name, "written"), 200)
-        assert project.containers[name].log.lacks("config_open_to_others")
+        assert project.containers[name].log.lacks("secret_closed")
     for container in project.containers.values():
         assert not container.log.secrets(secrets)
     for name in NODES:

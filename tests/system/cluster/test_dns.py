@@ -30,7 +30,7 @@ def test_the_warnings_name_a_host_that_does_not_resolve(make_cluster, tmp_path):
 
     def repair_and_stop():
         hosts.write_text(names)
-        second.start(wait=False)
+        second.start()
         cluster.wait_voters()
         assert [node.stop() for node in cluster.nodes] == [0, 0]
 

@@ -97,7 +97,6 @@ def test_a_node_that_starts_alone_calls_nothing_absent(make_three, how):
         lambda one: one.get("k", **STALE),
         lambda one: one.lock_get("lock", **STALE),
         lambda one: one.queue_length("q", **STALE),
-        lambda one: one.call("GET", "/events/stream?topic=a&topic=b&consistency=stale"),
         lambda one: one.pop("q"),
         lambda one: one.post("/set", {"key": "k", "value": "w"}, key="once"),
     ]

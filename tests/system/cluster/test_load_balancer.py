@@ -82,9 +82,7 @@ def test_haproxy_prefers_the_leader(three, front):
     leader = three.wait_leader()
     with closing(three.followers(leader)[0].client()) as client:
         expect(client.get_path("/readyz", role="leader"), 503, "NO_LEADER")
-        expect(client.get_path("/readyz", role="primary"), 200)
-        strict = {"Prefer": "handling=strict"}
-        expect(client.call("GET", "/readyz?role=primary", None, strict), 400, "BAD_REQUEST")
+        expect(client.get_path("/readyz", role="primary"), 400, "BAD_REQUEST")
     until(lambda: reaches_only(leader), "calls go to the leader", 30, 0.05)
     leader.kill()
     successor = three.wait_leader(three.followers(leader), other_than=leader)

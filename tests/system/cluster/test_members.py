@@ -315,7 +315,7 @@ def test_the_leader_logs_which_member_does_not_answer(make_three):
 
 def test_data_of_another_cluster_are_refused_and_harm_nobody(three, make_three):
     """As when somebody starts a node with an old folder."""
-    other = make_three()
+    other = make_three(rootPrefix=three.settings.values["rootPrefix"])
     leader = three.wait_leader()
     stranger, stays = three.followers(leader)
     three.allow("event=cluster_differs", "event=rebuild_ordered")

@@ -27,7 +27,7 @@ def settings(chance):
     chosen = {
         "raft": {
             "snapshotLogSize": chance.choice(["16KiB", "256KiB", "64MiB"]),
-            "reads": chance.choice(["lease", "lease", "readindex"]),
+            "reads": chance.choice(["readindex", "readindex", "unsafe-lease"]),
         },
         "watch": {"retention": chance.choice(["64KiB", "512KiB", "64MiB"])},
         "sessions": {

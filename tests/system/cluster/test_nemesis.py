@@ -39,7 +39,7 @@ def settings(chance):
     """Snapshots all the time, now and then or never; reads by lease or by asking."""
     chosen = {
         "snapshotLogSize": chance.choice(["16KiB", "256KiB", "64MiB"]),
-        "reads": chance.choice(["lease", "lease", "readindex"]),
+        "reads": chance.choice(["readindex", "readindex", "unsafe-lease"]),
     }
     print(chosen)
     return chosen

@@ -359,7 +359,8 @@ def test_exit_does_not_take_other_data_for_the_backup(node):
             restore(node, first)
         before = files(node)
         run = run_insid(node, "--restore", "-", "--exit", stdin=second)
-        assert run.returncode == 1 and b"is not empty" in run.stderr
+        assert run.returncode == 1
+        assert (b"holds a restored cluster" if restores else b"is not empty") in run.stderr
         assert files(node) == before
 
 

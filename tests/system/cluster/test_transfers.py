@@ -84,7 +84,7 @@ def outrun(bank, nodes):
 
 @pytest.mark.gate
 @pytest.mark.varied
-@pytest.mark.parametrize("reads, rounds", [("lease", 10), ("readindex", 10), ("readindex", 3)])
+@pytest.mark.parametrize("reads, rounds", [("unsafe-lease", 10), ("readindex", 10), ("readindex", 3)])
 def test_readers_on_all_nodes_see_whole_transfers(make_three, reads, rounds):
     with Bank(make_three(raft={"reads": reads}), count=4) as bank:
         for _ in range(rounds):

@@ -249,13 +249,25 @@ def test_the_archiver_s_secrets_are_closed_too(prepared):
 
 
 @pytest.mark.timeout(600)
-def test_an_upgrade_closes_the_files_of_insi_and_warns_of_those_of_others(prepared):
+def test_an_upgrade_closes_the_files_of_insi_and_waits_for_those_of_others(prepared):
     prepared.run("mv prod/db1 /etc/insi && dpkg -i insi_*.deb && chmod a+r /etc/insi/*")
     prepared.run("install -m 644 /etc/insi/server.key /srv && ln -sf /srv/server.key /etc/insi")
-    printed = prepared.run("dpkg -i new.deb && pgrep -x insid")
-    assert "warning: /etc/insi/server.key is open to all users" in printed
+    printed = prepared.run("dpkg -i new.deb")
+    assert "/etc/insi/server.key has a secret" in printed and "was not restarted" in printed
     assert open_to_others(prepared) == {"ca.crt", "server.crt", "server.key"}
     assert prepared.run("stat -c '%U %a' /srv/server.key") == "root 644\n"
+
+
+@pytest.mark.timeout(600)
+def test_an_upgrade_deletes_the_lease_only_where_insi_has_written_it(prepared):
+    prepared.run("mv prod/db1 /etc/insi && dpkg -i insi_*.deb")
+    prepared.run(f"sed -i 's/^  # reads:.*/  reads: lease/' {CONFIG}")
+    printed = prepared.run("dpkg -i new.deb")
+    assert "delete this line" in printed and "was not restarted" in printed
+    line = "  reads: lease              # lease | readindex (the leader asks a majority"
+    prepared.run(f"sed -i 's/^  reads:.*/{line} before each read)/' {CONFIG}")
+    assert "deleted the outdated line" in prepared.run("dpkg -i new.deb && pgrep -x insid")
+    assert prepared.run(f"stat -c '%U %a' {CONFIG}") == "insi 600\n"
 
 
 @pytest.mark.timeout(600)

@@ -62,9 +62,9 @@ def test_node_secrets_may_be_equal_or_missing(make_cluster):
 
 
 @pytest.mark.parametrize(
-    ("secret", "warns"), [("${SECRET}", False), ("${UNSET:-public}", True), ("public", True)]
+    ("secret", "closes"), [("${SECRET}", False), ("${UNSET:-public}", True), ("public", True)]
 )
-def test_only_a_file_with_secrets_must_be_private(make_cluster, tmp_path, secret, warns):
+def test_only_a_file_with_secrets_must_be_private(make_cluster, tmp_path, secret, closes):
     def change(values):
         del values["rootPrefix"], values["nodes"]["node0"]["nodeSecret"]
         values.update(instanceSecret=secret, rootPrefixFile=str(tmp_path / "prefix"))
@@ -74,7 +74,7 @@ def test_only_a_file_with_secrets_must_be_private(make_cluster, tmp_path, secret
     rewrite(node.config_path, change)
     os.chmod(node.config_path, 0o644)
     node.start(environment={"SECRET": "from the environment"})
-    node.log.expect_if(warns, "config_open_to_others")
+    assert os.stat(node.config_path).st_mode & 0o777 == (0o640 if closes else 0o644)
 
 
 def test_new_secrets_are_made_once_also_by_several_at_a_time(tmp_path):

@@ -65,7 +65,7 @@ def test_a_node_runs_and_reloads_with_a_configuration_from_a_pipe(make_cluster, 
     node.start(arguments=[*mode, "--config", fifo])
     run = insid("ctl", "reload", "--config", "/dev/stdin", input=text)
     assert run.returncode == 0, run.stderr
-    assert node.log.lacks("config_open_to_others")
+    assert node.log.lacks("secret_closed")
     node.wait_ready()
     assert node.stop() == 0
 

@@ -40,7 +40,7 @@ Test(config, a_minimal_file_gets_the_documented_defaults)
     cr_assert_eq(config.limits.request_timeout_ms, 5000);
     cr_assert_eq(config.raft.election_timeout_ms, 1000);
     cr_assert_eq(config.raft.heartbeat_ms, 100);
-    cr_assert_eq(config.raft.reads, CONFIG_READS_LEASE);
+    cr_assert_eq(config.raft.reads, CONFIG_READS_READINDEX);
     cr_assert(config.gateway.http2);
     cr_assert_not(config.tls.enabled);
     cr_assert_str_eq(config.shm_dir, "/dev/shm");
@@ -118,7 +118,7 @@ Test(config, every_value_of_every_kind_arrives)
               "sessions: {maxConnections: 7, sendBuffer: 64KiB, pingInterval: 1500ms,\n"
               "  allowedOrigins: ['https://a.example.org', \"http://b:81\"]}\n"
               "gateway: {processes: 3, http2: false}\nlogging: {level: warn, format: json}\n"
-              "raft: {reads: readindex, snapshotLogSize: 1GiB}\nevents: {retention: \"2MiB\"}\n"
+              "raft: {reads: unsafe-lease, snapshotLogSize: 1GiB}\nevents: {retention: \"2MiB\"}\n"
               "rateLimiters: {system: {limit: 9, burst: 18}}\n"),
         0, "%s", reported);
     cr_expect_str_eq(config.run_dir, "/run/insi");
@@ -134,7 +134,7 @@ Test(config, every_value_of_every_kind_arrives)
     cr_expect_not(config.gateway.http2);
     cr_expect_eq(config.logging.level, LOG_LEVEL_WARN);
     cr_expect_eq(config.logging.format, LOG_FORMAT_JSON);
-    cr_expect_eq(config.raft.reads, CONFIG_READS_READINDEX);
+    cr_expect_eq(config.raft.reads, CONFIG_READS_UNSAFE_LEASE);
     cr_expect_eq(config.raft.snapshot_log_bytes, 1 << 30);
     cr_expect_eq(config.events.retention_bytes, 2 << 20);
     cr_expect_eq(config.rate.system.burst, 18);

@@ -115,7 +115,7 @@ Test(config_errors, values_of_the_wrong_type_or_out_of_range)
         {GOOD "logging: {level: loud}\n",
          "f.yaml:7: logging.level: must be one of debug|info|warn|error, not 'loud'\n"},
         {GOOD "raft: {reads: lea}\n",
-         "f.yaml:7: raft.reads: must be one of lease|readindex, not 'lea'\n"},
+         "f.yaml:7: raft.reads: must be one of readindex|unsafe-lease, not 'lea'\n"},
         {GOOD "raft: 3\n", "f.yaml:7: raft: must be a section (a mapping of keys)\n"},
         {GOOD "raft: []\n", "f.yaml:7: raft: must be a section (a mapping of keys)\n"},
         {GOOD "shmDir: [a]\n", "f.yaml:7: shmDir: must be a single value, not a list\n"},

@@ -404,16 +404,16 @@ Test(config_read, every_certificate_that_cannot_be_read_is_named)
 Test(config_read, the_printed_configuration_is_the_same)
 {
     struct config config, again;
-    const char *text = TEXT("\"a\\n \\u2028\\\"\\\\\\x01é \"", "'${SECRET}'", "d")
-        NODE("nodeSecretFile: other") "  n1: {raftBinding: '[::1]:1', httpBinding: 'h:2', "
-                                      "nodeSecret: 'a: b #c', "
-                                      "clientDomain: x.org}\n"
-                                      "tls: {cert: c, key: k, ca: a}\nrateLimiters: {cache: "
-                                      "{limit: 5}, system: {limit: 7}}\n"
-                                      "logging: {level: warn}\nraft: {reads: readindex}\nlimits: "
-                                      "{maxBody: 5KiB}\n"
-                                      "sessions: {allowedOrigins: ['*', "
-                                      "'https://a.org']}\ngateway: {http2: no}\n";
+    const char *text = TEXT("\"a\\n \\u2028\\\"\\\\\\x01é \"", "'${SECRET}'", "d") NODE(
+        "nodeSecretFile: other") "  n1: {raftBinding: '[::1]:1', httpBinding: 'h:2', "
+                                 "nodeSecret: 'a: b #c', "
+                                 "clientDomain: x.org}\n"
+                                 "tls: {cert: c, key: k, ca: a}\nrateLimiters: {cache: "
+                                 "{limit: 5}, system: {limit: 7}}\n"
+                                 "logging: {level: warn}\nraft: {reads: unsafe-lease}\nlimits: "
+                                 "{maxBody: 5KiB}\n"
+                                 "sessions: {allowedOrigins: ['*', "
+                                 "'https://a.org']}\ngateway: {http2: no}\n";
     const struct config_reading any = {.role = CONFIG_FOR_NODE};
     cr_assert_eq(read_as(&config, text, &any), 0, "%s", reported);
     char *printed = config_print(&config);
@@ -427,7 +427,7 @@ Test(config_read, the_printed_configuration_is_the_same)
     cr_expect(again.tls.enabled);
     cr_expect_eq(again.rate.cache.burst, 5);
     cr_expect_eq(again.rate.system.limit, 7);
-    cr_expect_eq(again.raft.reads, CONFIG_READS_READINDEX);
+    cr_expect_eq(again.raft.reads, CONFIG_READS_UNSAFE_LEASE);
     cr_expect_eq(again.logging.level, LOG_LEVEL_WARN);
     cr_expect_eq(again.sessions.allowed_origins.count, 2);
     cr_expect_not(again.gateway.http2);
@@ -467,4 +467,52 @@ Test(config_read, utf16_is_read_if_it_has_a_mark)
         cr_expect_str_eq(config.data_dir, "d");
         config_fini(&config);
     }
+}
+
+/* ---- what only a node refuses ---- */
+
+static int read_secret_at(const char *secret, const char *raft, const char *http, const char *more,
+                          enum config_role role)
+{
+    char text[512];
+    struct config config;
+    snprintf(text, sizeof(text),
+             "instanceSecret: '%s'\nrootPrefix: p\ndefaultLeader: n0\ndataDir: /none\n"
+             "nodes: {n0: {raftBinding: '%s:1', httpBinding: '%s:2'}}\n%s",
+             secret, raft, http, more);
+    const int error = read_as(&config, text, &(struct config_reading){.role = role});
+    if (error == 0) {
+        cr_expect_eq(config.raft.reads, CONFIG_READS_READINDEX);
+        config_fini(&config);
+    }
+    return error;
+}
+
+Test(config_read, a_secret_that_anybody_can_guess_is_only_for_the_loopback)
+{
+    const char *const secrets[] = {"example-instance-secret", " ", " \t "};
+    const char *const local[] = {"127.0.0.1", "127.13.1.2", "[::1]", "localhost"};
+    const char *const open[] = {"0.0.0.0", "[::]", "10.0.0.1", "127.example.org", "localhost.org"};
+    for (unsigned i = 0; i < sizeof(secrets) / sizeof(secrets[0]); i++) {
+        for (unsigned j = 0; j < sizeof(local) / sizeof(local[0]); j++)
+            cr_expect_eq(read_secret_at(secrets[i], local[j], local[j], "", CONFIG_FOR_NODE), 0);
+        for (unsigned j = 0; j < sizeof(open) / sizeof(open[0]); j++) {
+            cr_expect_neq(read_secret_at(secrets[i], open[j], local[0], "", CONFIG_FOR_NODE), 0);
+            cr_expect_neq(read_secret_at(secrets[i], local[0], open[j], "", CONFIG_FOR_NODE), 0);
+            cr_expect_not_null(strstr(reported, "f.yaml:1: instanceSecret: anybody can guess"));
+            cr_expect_eq(read_secret_at(secrets[i], local[0], open[j], "", CONFIG_FOR_CLIENT), 0);
+            cr_expect_eq(read_secret_at(" own ", local[0], open[j], "", CONFIG_FOR_NODE), 0);
+        }
+    }
+}
+
+/* insic and insid ctl must still reach a node that runs with such a file. */
+Test(config_read, only_a_node_refuses_the_lease)
+{
+    const char *lease = "raft: {reads: lease}\n";
+    cr_expect_neq(read_secret_at("s", "localhost", "localhost", lease, CONFIG_FOR_NODE), 0);
+    cr_expect_not_null(strstr(reported, "f.yaml:6: raft.reads: "), "%s", reported);
+    cr_expect_not_null(strstr(reported, "delete this line"));
+    cr_expect_eq(read_secret_at("s", "localhost", "localhost", lease, CONFIG_FOR_CLIENT), 0);
+    cr_expect_eq(read_secret_at("s", "localhost", "localhost", lease, CONFIG_FOR_CTL), 0);
 }

@@ -1,5 +1,6 @@
 /* The file that insid --new-cfg writes, and the example that is the same with public secrets. */
 #include <criterion/criterion.h>
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -94,12 +95,42 @@ static bool setting_is_same(const struct setting *setting, const void *a, const 
     return memcmp(at, other, setting_size(setting->kind)) == 0;
 }
 
+/* Removes the "# " before each setting of the text, as a user would. Returns their number. */
+static unsigned uncomment(char *text)
+{
+    unsigned count = 0;
+    for (char *line = text; (line = strchr(line, '\n'));) {
+        line += 1 + strspn(line + 1, " ");
+        char name[40], colon;
+        if (sscanf(line, "# %39[a-zA-Z0-9]%c", name, &colon) == 2 && colon == ':' &&
+            line[2] != ' ' && islower((unsigned char)name[0]) && strcmp(name, "tls") != 0 &&
+            strcmp(name, "newScope") != 0) {
+            memmove(line, line + 2, strlen(line + 2) + 1);
+            count++;
+        }
+    }
+    return count;
+}
+
+Test(config_template, it_sets_no_default_because_a_later_release_may_have_a_better_one)
+{
+    char *text = config_template(CONFIG_TEMPLATE_SINGLE);
+    for (char *line = strtok(strstr(text, "# All settings below"), "\n"); line;
+         line = strtok(nullptr, "\n")) {
+        const char *value = line + strcspn(line, "#:");
+        value += strspn(value, ": ");
+        cr_expect(*value == '#' || *value == '\0', "%s", line);
+    }
+    free(text);
+}
+
 Test(config_template, it_shows_every_setting_at_its_default)
 {
     struct config given, minimal;
     char *text = config_template(CONFIG_TEMPLATE_SINGLE);
-    const char *optional = strstr(text, "# All settings below are optional");
+    char *optional = strstr(text, "# All settings below are optional");
     cr_assert_not_null(optional);
+    cr_assert_gt(uncomment(optional), 30);
     parse(&given, text);
     char *required = mem_copy(text, (size_t)(optional - text) + 1);
     required[optional - text] = '\0';

@@ -6,6 +6,10 @@
 {{- if hasKey ($.Values.config | default dict) . }}
 {{- fail (printf "config.%s: the chart sets this itself; see values.yaml" .) }}
 {{- end }}
+{{- end }}
+{{- /* A pod would refuse this only after its predecessor has stopped. */}}
+{{- if eq (lower (toString ((.Values.config).raft).reads)) "lease" }}
+{{- fail "config.raft.reads: 'lease' lets a paused machine return old data; delete this value, or write unsafe-lease if your machines never pause" }}
 {{- end -}}
 instanceSecretFile: /etc/insi-secret/instanceSecret
 rootPrefixFile: /etc/insi-secret/rootPrefix
