@@ -192,9 +192,9 @@ func TestSecondLoopContinuesASubscription(t *testing.T) {
 func TestAdmin(t *testing.T) {
 	t.Parallel()
 	ctx, admin := t.Context(), root.Admin()
-	_, err := admin.CreateKey(ctx, "none", insi.KeyOptions{Rights: []string{}})
+	_, err := admin.CreateKey(ctx, "none", insi.KeyOptions{}, insi.OnlyRights())
 	wantErr(t, err, insi.ErrBadRequest)
-	key := must(admin.CreateKey(ctx, "reader", insi.KeyOptions{Rights: []string{"read"}, ExpiresIn: time.Hour}))
+	key := must(admin.CreateKey(ctx, "reader", insi.KeyOptions{}, insi.OnlyRights("read"), insi.ExpiresIn(time.Hour)))
 	wantErr(t, admin.SetLimits(ctx, key.ID, insi.Limits{"value_bytes": 0, "blob_bytes": 9}))
 	wantErr(t, admin.SetLimits(ctx, key.ID, insi.Limits{"blob_bytes": insi.Unlimited}))
 	limits, _, err := admin.Limits(ctx, key.ID)
@@ -220,17 +220,15 @@ func TestARestrictionIsNeverDropped(t *testing.T) {
 	for _, wrong := range [][]insi.Restriction{
 		nil, {only, {}}, {only, insi.OnlyPrefix("b/")}, {only, insi.ExpiresIn(time.Minute)},
 	} {
-		_, err := db.SignToken(t.Context(), time.Hour, wrong...)
+		_, err := db.SignToken(t.Context(), time.Hour, append(wrong, insi.OnlyRights("read"))...)
 		wantErr(t, err, insi.ErrBadRequest)
 	}
 	scope := newKey().ID
-	for _, wrong := range [][]insi.Restriction{nil, {only, insi.ExpiresIn(0)}, {only, insi.Subject("a")}} {
-		_, err := root.Admin().AddKey(t.Context(), "more", scope, wrong...)
+	for _, wrong := range [][]insi.Restriction{{only, insi.ExpiresIn(0)}, {only, insi.Subject("a")}} {
+		_, err := root.Admin().CreateKey(t.Context(), "more", insi.KeyOptions{Scope: scope}, wrong...)
 		wantErr(t, err, insi.ErrBadRequest)
 	}
-	_, err := root.Admin().AddKey(t.Context(), "more", "", only)
-	wantErr(t, err, insi.ErrBadRequest)
-	must(root.Admin().AddKey(t.Context(), "more", scope, only, insi.ExpiresIn(time.Hour)))
+	must(root.Admin().CreateKey(t.Context(), "more", insi.KeyOptions{Scope: scope}, only, insi.ExpiresIn(time.Hour)))
 }
 
 func TestTokensAndSeveralTopics(t *testing.T) {
@@ -238,11 +236,7 @@ func TestTokensAndSeveralTopics(t *testing.T) {
 	ctx := t.Context()
 	key := must(root.Admin().CreateKey(ctx, "shop", insi.KeyOptions{Limits: insi.Limits{"subscribers": 1}}))
 	backend := connect(t, insi.WithToken(key.Key))
-	_, err := backend.CreateToken(ctx, time.Hour, insi.TokenOptions{Topics: []string{}})
-	wantErr(t, err, insi.ErrBadRequest)
-	_, err = backend.CreateToken(ctx, time.Hour, insi.TokenOptions{Topics: nil})
-	wantErr(t, err, insi.ErrBadRequest)
-	token := must(backend.CreateToken(ctx, time.Hour, insi.TokenOptions{Topics: []string{"a", "b/*"}}))
+	token := must(backend.SignToken(ctx, time.Hour, insi.OnlyTopics("a", "b/*")))
 	want(t, token.ExpiresAt.After(time.Now()), true)
 	page := connect(t, insi.WithToken(token.Token))
 	limits, _, err := page.Admin().Limits(ctx, "")

@@ -16,5 +16,5 @@
 // place in the cluster's log, which grows with every write.
 package insi
 
-// Version is the release of INSI that this library belongs to. It needs nodes of 0.3.0 or later.
+// Version is the release of INSI that this library belongs to. It needs nodes of that release.
 const Version = "2.0.0"

@@ -104,7 +104,6 @@ type model struct {
 func newModel(seed uint64, plant string, seen map[string]int) *model {
 	endpoints := 1 + seed%4
 	c := &Client{endpoints: make([]string, endpoints), timeout: modelTimeout, connections: newGroup()}
-	c.level.Store(level12)
 	c.merger.doubts = doubts{}
 	return &model{random: rand.New(rand.NewPCG(seed, 0)), plant: plant, now: time.Unix(1e9, 0), client: c,
 		pace: 9 + int(seed%7), weather: make([]error, endpoints), records: map[string]modelRecord{}, seen: seen}

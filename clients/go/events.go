@@ -63,9 +63,6 @@ func (c *Client) PublishWith(ctx context.Context, topic string, data any, option
 	}
 	var result written
 	_, err = c.produce(ctx, publish, func(ctx context.Context, traced Headers) (string, error) {
-		if err := publish.Headers.needs().await(ctx, c); err != nil {
-			return "", err
-		}
 		body := func() fields { return fields{"topic": topic, "data": eventData(data)} }
 		return "", c.postMessage(ctx, "/events", body, publish.Headers, traced, options.FollowUp, &result)
 	})
@@ -95,14 +92,6 @@ func (c *Client) Subscribe(ctx context.Context, topic, after string) iter.Seq2[E
 // SubscribeMany is like [Client.Subscribe], for up to 16 topics in one stream. An event that matches
 // several comes once.
 func (c *Client) SubscribeMany(ctx context.Context, topics []string, after string) iter.Seq2[Event, error] {
-	for _, topic := range topics {
-		c.checkPattern(topic)
-	}
-	if len(topics) > 1 {
-		if err := c.needLevel(ctx, level7, "a subscription to several topics"); err != nil {
-			return func(yield func(Event, error) bool) { yield(Event{}, err) }
-		}
-	}
 	query := url.Values{"topic": topics, "rewind": {"true"}}
 	return follow(ctx, c.newStream("/events/stream", query, after), decodeEvent)
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"strings"
-	"time"
 	"unicode/utf8"
 )
 
@@ -14,8 +13,6 @@ const (
 	maxHeaders         = 32
 	maxHeaderNameBytes = 128
 	maxHeadersBytes    = 8192
-
-	longestLevelWait = 2 * time.Second
 )
 
 // Headers are up to 32 texts that stay with a job. A name has 1 to 128 bytes, and names and values
@@ -55,13 +52,6 @@ func (h Headers) check() error {
 		ErrBadRequest, maxHeaders, maxHeaderNameBytes, maxHeadersBytes)
 }
 
-func (h Headers) needs() requirement {
-	if len(h) == 0 {
-		return requirement{}
-	}
-	return requirement{level8, "a push or a publish with headers"}
-}
-
 // withContext returns a copy with as much of the span's context as fits, or nil if that adds nothing.
 func (h Headers) withContext(span Span) Headers {
 	merged := make(Headers, len(h)+1)
@@ -87,25 +77,10 @@ func (f fields) withHeaders(h Headers) fields {
 	return f
 }
 
-// takesContext asks only briefly, because a proxy may drop the question and still pass the write.
-func (c *Client) takesContext(ctx context.Context) bool {
-	if c.level.Load() == 0 {
-		wait := min(c.timeout/2, longestLevelWait)
-		if deadline, ok := ctx.Deadline(); ok {
-			wait = min(wait, time.Until(deadline)/2)
-		}
-		brief, cancel := context.WithTimeout(ctx, wait)
-		defer cancel()
-		_ = c.askLevel(brief) // the write reports what is wrong with the cluster
-	}
-	return c.level.Load() >= level8
-}
-
-// writeTraced sends build(true) if the write has the context of a trace, and the cluster takes that.
-// Otherwise it sends build(false). shared is nil unless the write may take the place of another.
+// writeTraced sends build(isTraced), and then build(false) if the context of the trace may be refused.
+// shared is nil unless the write may take the place of another.
 func (c *Client) writeTraced(ctx context.Context, isTraced bool, shared *ticket,
 	build func(hasContext bool) (*request, error), result any) error {
-	isTraced = isTraced && c.takesContext(ctx)
 	first, err := build(isTraced)
 	if err != nil {
 		return err
@@ -138,5 +113,5 @@ func mayBeDueToContext(err error) bool {
 	if errors.As(err, &refusal) && refusal.Code == ErrBadResponse {
 		return refusal.Status/100 == 4 && !isOutage(err)
 	}
-	return isAny(err, ErrBadRequest, ErrPayloadTooLarge, ErrQuotaExceeded, ErrStorageFull, ErrUpgradePending)
+	return isAny(err, ErrBadRequest, ErrPayloadTooLarge, ErrQuotaExceeded, ErrStorageFull)
 }

@@ -32,10 +32,12 @@ func TestOverdueHandlerCannotCommitAndDoesNotHoldUpTheStop(t *testing.T) {
 	}
 }
 
-func TestFailWithoutDeadLettersFailsTheAttemptEvenIfItsErrorIsIgnored(t *testing.T) {
+func TestAFailThatIsCutOffFailsTheAttemptEvenIfItsErrorIsIgnored(t *testing.T) {
 	t.Parallel()
 	db, _ := workOnce(t, func(ctx context.Context, job *insi.Job) error {
-		if err := job.Fail(ctx, errors.New("no such user")); !errors.Is(err, insi.ErrConflict) {
+		ctx, cancel := context.WithCancel(ctx)
+		cancel()
+		if err := job.Fail(ctx, errors.New("no such user")); !errors.Is(err, context.Canceled) {
 			t.Errorf("got the error %v", err)
 		}
 		return nil

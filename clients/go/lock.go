@@ -86,9 +86,8 @@ func (c *Client) hold(ctx context.Context, w waiter, key string, options LockOpt
 		TTL   seconds
 	}
 	ttl := cmp.Or(options.TTL, defaultTTL)
-	granted, sent, err := await[grant](ctx, w, "/lock/acquire", func() fields {
-		return fields{"key": key, "ttl": ttl}.with("owner", options.Owner).with("limit", options.Limit)
-	}, ErrConflict)
+	body := fields{"key": key, "ttl": ttl}.with("owner", options.Owner).with("limit", options.Limit)
+	granted, sent, err := await[grant](ctx, w, "/lock/acquire", body, ErrConflict)
 	if err != nil {
 		return nil, err
 	}

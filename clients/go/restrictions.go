@@ -33,6 +33,9 @@ func OnlyTopics(topics ...string) Restriction {
 	return Restriction{name: "OnlyTopics", field: "topics", value: slices.Clone(topics), isEmpty: len(topics) == 0}
 }
 
+// AllOfKey gives a token the rights and the prefix of the API key, unless you name others.
+func AllOfKey() Restriction { return Restriction{name: "AllOfKey", field: "all", value: true} }
+
 // Subject names the visitor of a token in audit lines. All tokens of a subject share their limits.
 func Subject(subject string) Restriction {
 	return Restriction{name: "Subject", field: "subject", value: subject, isEmpty: subject == ""}
@@ -73,44 +76,20 @@ func restrict(body fields, restrictions []Restriction, taken ...string) error {
 		}
 		target[r.field] = r.value
 	}
-	if body["rights"] == nil && body["prefix"] == nil && body["topics"] == nil {
-		return fmt.Errorf("%w: this call needs OnlyRights, OnlyPrefix or, for a token, OnlyTopics", ErrBadRequest)
-	}
 	return nil
 }
 
 // SignToken signs a token that is narrower than the client's API key, and lasts from a second to a
-// day. The cluster stores nothing. It needs [OnlyRights], [OnlyPrefix] or [OnlyTopics], and also
-// takes [Subject], [LimitSubscribers] and [LimitRequestsPerSecond].
-func (c *Client) SignToken(ctx context.Context, expiresIn time.Duration, restrictions ...Restriction) (Token, error) {
+// day. The cluster stores nothing. It needs [OnlyRights] and [OnlyPrefix], or else [OnlyTopics] or
+// [AllOfKey]. It also takes [Subject], [LimitSubscribers] and [LimitRequestsPerSecond].
+func (c *Client) SignToken(ctx context.Context, expiresIn time.Duration, restrictions ...Restriction) (token Token, err error) {
 	body := fields{"expires_in": expiresIn}
-	if err := restrict(body, restrictions, "rights", "prefix", "topics", "subject", "subscribers", "requests_per_second"); err != nil {
-		return Token{}, err
-	}
-	return c.signToken(ctx, body)
-}
-
-func (c *Client) signToken(ctx context.Context, body fields) (token Token, err error) {
-	needed := requirement{level7, "a short-lived token"}
-	if body["subject"] != nil || body["limits"] != nil {
-		needed = requirement{level8, "a token with a subject or limits"}
+	if err := restrict(body, restrictions, "rights", "prefix", "topics", "all", "subject", "subscribers", "requests_per_second"); err != nil {
+		return token, err
 	}
 	data, err := body.encode()
 	if err == nil {
-		err = needed.await(ctx, c)
-	}
-	if err == nil {
-		_, err = c.do(ctx, &request{method: http.MethodPost, path: "/token", body: data, isStrict: true}, &token)
+		_, err = c.do(ctx, &request{method: http.MethodPost, path: "/token", body: data}, &token)
 	}
 	return token, err
-}
-
-// AddKey creates another API key for a scope, which its id or that of one of its keys names. It
-// needs [OnlyRights] or [OnlyPrefix], and also takes [ExpiresIn].
-func (a Admin) AddKey(ctx context.Context, name, scope string, restrictions ...Restriction) (key APIKey, err error) {
-	body := fields{"key_name": name, "scope": scope}
-	if err = restrict(body, restrictions, "rights", "prefix", "expires_in"); err == nil {
-		err = a.client.post(ctx, "/admin/api/create", body, &key)
-	}
-	return key, err
 }

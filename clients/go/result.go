@@ -12,7 +12,7 @@ import (
 // deadCheckInterval is how often a wait for a result checks the job, since no watch shows queues.
 const deadCheckInterval = time.Second
 
-// maxResultWaits bounds the long polls and watches for results. Further waits have only the checks.
+// maxResultWaits bounds the long polls for results. Further waits have only the checks.
 const maxResultWaits = 100
 
 // A JobError is the result of a job that has become a dead letter. It matches [ErrJobFailed].
@@ -46,7 +46,7 @@ func (q *Queue) Result(ctx context.Context, id string, wait time.Duration) (Entr
 	return entry, err
 }
 
-// pollResult waits with long polls. If one ends early, as at a node before 0.6.0, it watches.
+// pollResult waits with long polls.
 func (q *Queue) pollResult(ctx context.Context, id string, end time.Time) (Entry, error) {
 	for {
 		began, wait := time.Now(), min(max(time.Until(end), time.Millisecond), deadCheckInterval)
@@ -57,39 +57,8 @@ func (q *Queue) pollResult(ctx context.Context, id string, end time.Time) (Entry
 			return it.entry(OfCache)
 		case isOutage(err) || ctx.Err() != nil:
 			return Entry{}, err
-		case time.Since(began) < wait/2:
-			return q.watchResult(ctx, id, end)
 		}
-		if entry, err := q.findResult(ctx, id); err != ErrJobOpen || !time.Now().Before(end) {
-			return entry, err
-		}
-	}
-}
-
-func (q *Queue) watchResult(ctx context.Context, id string, end time.Time) (Entry, error) {
-	stored := make(chan Entry, 1)
-	stop, err := q.client.background.start(func(open context.Context) error {
-		// If the watch is refused, as beyond a limit of watchers, the checks find the result.
-		for batch := range q.client.Watch(open, q.resultKey(id), WatchOptions{Of: OfCache, Exact: true}) {
-			if len(batch.Changes) > 0 && !batch.Changes[0].Deleted {
-				stored <- batch.Changes[0].Entry
-				break
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return Entry{}, err
-	}
-	defer stop()
-	for {
-		select {
-		case entry := <-stored:
-			return entry, nil
-		case <-time.After(min(time.Until(end), deadCheckInterval)):
-		case <-ctx.Done():
-		case <-q.client.connections.ctx.Done():
-		}
+		q.client.sleep(ctx, wait-time.Since(began)) // a poll may be refused, as beyond a limit
 		if entry, err := q.findResult(ctx, id); err != ErrJobOpen || !time.Now().Before(end) {
 			return entry, err
 		}

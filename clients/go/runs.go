@@ -8,8 +8,6 @@ import (
 	"time"
 )
 
-var needsRuns = requirement{level11, "listing past runs"}
-
 // An Outcome says how a run has ended.
 type Outcome string
 
@@ -78,15 +76,12 @@ func (q *Queue) RunsOfJob(ctx context.Context, id string) iter.Seq2[Run, error] 
 }
 
 func (q *Queue) runs(ctx context.Context, query url.Values) iter.Seq2[Run, error] {
-	return convert(pagesAt[listedRun](ctx, q.client, needsRuns, "/queue/runs", query), listedRun.run)
+	return convert(pages[listedRun](ctx, q.client, "/queue/runs", query, 0), listedRun.run)
 }
 
 // OldestRun returns the time since the end of the oldest run that the queue has kept, or
 // [ErrNotFound] if it has none.
 func (q *Queue) OldestRun(ctx context.Context) (time.Duration, error) {
-	if err := needsRuns.await(ctx, q.client); err != nil {
-		return 0, err
-	}
 	var page struct{ Oldest *seconds }
 	if err := q.client.getSmall(ctx, "/queue/runs", url.Values{"key": {q.name}, "limit": {"1"}}, &page); err != nil {
 		return 0, err

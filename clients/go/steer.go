@@ -12,8 +12,6 @@ import (
 	"time"
 )
 
-const moveInPlace = "making jobs ready"
-
 // A QueueLength counts the jobs of a queue.
 type QueueLength struct {
 	Ready, Leased, Delayed int
@@ -28,20 +26,20 @@ type QueueLength struct {
 type QueueInfo struct {
 	Name string
 	QueueLength
-	Lease        time.Duration
-	MaxAttempts  int
-	Dead         string
-	MaxLeased    int
-	OrderByTopic bool
-	MaxLength    int
-	ExpireAfter  time.Duration
-	RateLimit    int
-	RatePer      time.Duration
-	KeepRuns     time.Duration
-	Discarded    int    // jobs that have expired, and were deleted because the queue had no Dead
-	topics       string // in JSON, so that programs can compare a QueueInfo
+	Lease         time.Duration
+	MaxAttempts   int
+	Dead          string
+	DeadIsDefault bool // Dead is not a setting, but "<name>~dead", which its first dead letter has created
+	MaxLeased     int
+	OrderByTopic  bool
+	MaxLength     int
+	ExpireAfter   time.Duration
+	RateLimit     int
+	RatePer       time.Duration
+	KeepRuns      time.Duration
+	Discarded     int    // jobs that have expired, and were deleted because the queue had no Dead
+	topics        string // in JSON, so that programs can compare a QueueInfo
 
-	HasCounters       bool // false until all nodes run 0.10.0; the following fields are then zero
 	Pushed, Completed int64
 	Failed            int64         // attempts that were nacked, or whose lease has ended
 	LastCompleted     time.Duration // since the last completion; 0 before the first
@@ -62,6 +60,7 @@ type listedQueue struct {
 	Discarded                        int
 	Oldest, Lease                    seconds
 	Paused                           bool
+	DeadIsDefault                    bool    `json:"dead_is_default"`
 	MaxAttempts                      int     `json:"max_attempts"`
 	MaxLeased                        int     `json:"max_leased"`
 	OrderByTopic                     bool    `json:"order_by_topic"`
@@ -78,7 +77,7 @@ type listedQueue struct {
 	LastCompleted             seconds `json:"last_completed"`
 	RunSeconds                float64 `json:"run_seconds"`
 	TimedRuns                 int64   `json:"timed_runs"`
-	Waiting                   *int
+	Waiting                   int
 }
 
 func (q listedQueue) length() QueueLength {
@@ -87,14 +86,10 @@ func (q listedQueue) length() QueueLength {
 }
 
 func (q listedQueue) info() QueueInfo {
-	waiting := 0
-	if q.Waiting != nil {
-		waiting = *q.Waiting
-	}
-	return QueueInfo{q.Key, q.length(), time.Duration(q.Lease), q.MaxAttempts, q.Dead,
+	return QueueInfo{q.Key, q.length(), time.Duration(q.Lease), q.MaxAttempts, q.Dead, q.DeadIsDefault,
 		q.MaxLeased, q.OrderByTopic, q.MaxLength, time.Duration(q.ExpireAfter), q.RateLimit, time.Duration(q.RatePer),
-		time.Duration(q.KeepRuns), q.Discarded, string(q.Topics), q.Waiting != nil, q.Pushed, q.Completed, q.Failed,
-		time.Duration(q.LastCompleted), q.RunSeconds, q.TimedRuns, waiting}
+		time.Duration(q.KeepRuns), q.Discarded, string(q.Topics), q.Pushed, q.Completed, q.Failed,
+		time.Duration(q.LastCompleted), q.RunSeconds, q.TimedRuns, q.Waiting}
 }
 
 // Queues yields the queues whose names begin with prefix. An error is the last item.
@@ -145,7 +140,7 @@ type ItemsOptions struct {
 
 // An Item is a job as a list shows it.
 type Item struct {
-	ID       string // empty while the cluster has a node before 0.4.0
+	ID       string
 	State    State
 	Value    []byte
 	Size     int // of the value, also if that is left out
@@ -186,29 +181,16 @@ func (it listedItem) in(state State) (Item, error) {
 func (q *Queue) Items(ctx context.Context, options ItemsOptions) iter.Seq2[Item, error] {
 	state := options.State
 	query := url.Values{"key": {q.name}, "values": {strconv.FormatBool(!options.NoValues)}}
-	var needs requirement
 	if options.OrderKey == "" {
 		state = cmp.Or(state, Ready)
 	} else {
 		query.Set("order_key", options.OrderKey)
-		needs = requirement{level7, "listing the jobs of an order key"}
 	}
 	if state != "" {
 		query.Set("state", string(state))
 	}
-	items := pagesAt[listedItem](ctx, q.client, needs, "/queue/items", query)
+	items := pages[listedItem](ctx, q.client, "/queue/items", query, 0)
 	return convert(items, func(it listedItem) (Item, error) { return it.in(cmp.Or(it.State, state)) })
-}
-
-// pagesAt is pages for a list that needs a level.
-func pagesAt[T any](ctx context.Context, c *Client, needs requirement, path string, query url.Values) iter.Seq2[T, error] {
-	return func(yield func(T, error) bool) {
-		if err := needs.await(ctx, c); err != nil {
-			yield(*new(T), err)
-			return
-		}
-		pages[T](ctx, c, path, query, 0)(yield)
-	}
 }
 
 // Item returns the job of an id, in whichever state, or [ErrNotFound] if the queue does not have it.
@@ -232,11 +214,6 @@ func (q *Queue) item(ctx context.Context, id string, hasValue bool) (Item, error
 // writes for many jobs, and returns how many it has moved, even with an error. Without ids it moves
 // nothing.
 func (q *Queue) Move(ctx context.Context, to string, ids ...string) (int, error) {
-	if to == q.name && len(ids) > 0 {
-		if err := q.client.needLevel(ctx, level4, moveInPlace); err != nil {
-			return 0, err
-		}
-	}
 	return q.steer(ctx, "/queue/move", fields{"key": q.name, "to": to}, ids)
 }
 
@@ -277,9 +254,6 @@ func (q *Queue) Pause(ctx context.Context) error { return q.setPaused(ctx, true)
 
 // PauseFor lets the queue hand out no jobs for this long. Of two such pauses, the later end counts.
 func (q *Queue) PauseFor(ctx context.Context, d time.Duration) error {
-	if err := q.client.needLevel(ctx, level10, "PauseFor"); err != nil {
-		return err
-	}
 	body := fields{"key": q.name, "pause_for": q.client.allowTiny("pause", d), "create": false}
 	return q.client.post(ctx, "/queue/new", body, nil)
 }
@@ -288,9 +262,6 @@ func (q *Queue) PauseFor(ctx context.Context, d time.Duration) error {
 func (q *Queue) Resume(ctx context.Context) error { return q.setPaused(ctx, false) }
 
 func (q *Queue) setPaused(ctx context.Context, paused bool) error {
-	if err := q.client.needLevel(ctx, level3, "pausing and resuming"); err != nil {
-		return err
-	}
 	return q.client.post(ctx, "/queue/new", fields{"key": q.name, "paused": paused, "create": false}, nil)
 }
 

@@ -14,8 +14,7 @@ import (
 
 const (
 	pingSeconds   = "2"
-	streamSilence = 5 * time.Second  // two pings, and a little more
-	oldSilence    = 65 * time.Second // the same for a node before 0.4.0, which pings every 30 s
+	streamSilence = 5 * time.Second // two pings, and a little more
 )
 
 // A stream reads Server-Sent Events. It resumes at another node when its connection fails.
@@ -44,9 +43,6 @@ func (s *stream) open(ctx context.Context) error {
 		if err := s.readBlock(); err != nil {
 			s.close()
 			return fmt.Errorf("the stream did not begin: %w", err)
-		}
-		if resp.Header.Get("Ping-Interval") == "" {
-			resp.body.silence = oldSilence
 		}
 		resp.body.open = nil // its pings do not show that the node can serve calls
 		s.isOpen.Store(true)

@@ -3,6 +3,7 @@ package insi
 import (
 	"context"
 	"errors"
+	"maps"
 	"time"
 )
 
@@ -83,18 +84,16 @@ type outcome[T any] struct {
 
 // await posts a pop or an acquisition that waits, and returns when the successful request was sent.
 // busy is the refusal at the end of a wait. A node that stops sends it early.
-func await[T any](ctx context.Context, w waiter, path string, body func() fields,
+func await[T any](ctx context.Context, w waiter, path string, body fields,
 	busy Code) (result T, sent time.Time, err error) {
 	for early := 1; w.wanted.Err() == nil; early++ {
 		wait := min(max(time.Until(w.until), 0), waitStep)
-		body := body().with("wait", seconds(wait))
+		body := maps.Clone(body).with("wait", seconds(wait))
 		r, err := body.request(path)
 		if err != nil {
 			return result, sent, err
 		}
 		r.wait, r.skipsBatch = wait, true
-		// The level may be unknown or outdated, and a node before 0.8.0 must ignore the name.
-		r.isStrict = body["consumer"] == nil
 		result, sent, err = lineUp[T](ctx, w, r, busy)
 		if refusal, ok := err.(*Error); ok && refusal.Code == ErrConflict {
 			refusal.Code = busy // an earlier attempt has arrived late, and taken the place
@@ -160,7 +159,6 @@ func stayInLine[T any](ctx context.Context, w waiter, r *request, busy Code) (T,
 			if refusal == nil || refusal.Code != busy && refusal.Code != ErrConflict {
 				return o.result, o.sent, o.err
 			}
-			// Nodes before 0.4.0 do not say that a request was replaced.
 			if open == 0 || o.number == newest && refusal.Reason != "replaced" {
 				return o.result, o.sent, o.err
 			}

@@ -220,7 +220,7 @@ func (m *Mirror) Changed() <-chan struct{} {
 }
 
 // Connected reports whether the mirror follows a node now. If not, it shows its last state. It
-// notices a frozen node after 5 seconds, or after 65 if the node is older than 0.4.0.
+// notices a frozen node after 5 seconds.
 func (m *Mirror) Connected() bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

@@ -178,7 +178,6 @@ func TestTinyDurationsOnlyCauseOneWarning(t *testing.T) {
 	must(db.Cache().Create(ctx, "new", nil, 30))
 	must(db.Tx().CacheSet("k", nil, 30).CacheTouch("k", 30).Commit(ctx))
 	must(db.RateLimit(ctx, "rate", 1, 30))
-	must(root.Admin().CreateKey(ctx, "k", insi.KeyOptions{ExpiresIn: 30}))
 	_, err := db.Cache().Set(ctx, "k", nil, -30)
 	wantErr(t, err, insi.ErrBadRequest)
 	wantText(t, logged.String(), "30*time.Second")
@@ -190,7 +189,7 @@ func TestEveryTakesAnyNameThatItsKeyMayWrite(t *testing.T) {
 	for size, suffix := range map[int]string{472: "/running", 474: "", 480: ""} {
 		ctx, stop := context.WithCancel(t.Context())
 		name, held := strings.Repeat("é", size/2), ""
-		key := must(root.Admin().CreateKey(ctx, "go", insi.KeyOptions{Prefix: name}))
+		key := must(root.Admin().CreateKey(ctx, "go", insi.KeyOptions{}, insi.OnlyPrefix(name)))
 		db := connect(t, insi.WithToken(key.Key))
 		wantErr(t, db.Every(ctx, name, time.Hour, func(ctx context.Context) error {
 			stop()

@@ -49,7 +49,8 @@ async def plan(job: insi.aio.Job) -> None:
     """Adds the parts in steps. After a crash, the batch's counts say where to continue."""
     batch, addresses = db.batch(job.text), await load(job.text, "addresses")
     if (await progress(job.text))["status"] == "waiting":
-        await db.tx().holds(job).batch_begin(batch, then=reports, seal_after=7 * 86400).commit()
+        tx = db.tx().holds(job)
+        await tx.batch_begin(batch, then=reports, seal_after=7 * 86400, always=True).commit()
     if not (parts := await batch.progress()):
         return
     with contextlib.suppress(insi.Conflict, insi.NotFound):  # the user has pressed Stop

@@ -1,14 +1,17 @@
 import { guard } from "./arguments.js";
 import { download } from "./blobs.js";
 import { OutcomeUnknown } from "./errors.js";
-import { secondsOf, tagOf, warnOnce } from "./options.js";
+import { secondsOf } from "./options.js";
 import { post, type CallOptions, type Transport } from "./net/transport.js";
 import type { Seconds } from "./time.js";
 
 export type Right = "read" | "write" | "publish" | "subscribe";
 
 export interface CreateKeyOptions extends CallOptions {
-  /** The id of a key or scope whose data the new key shares. Default: a new, empty scope. */
+  /**
+   * The id of a key or scope whose data the new key shares. A key also passes on the restrictions
+   * that you leave out. Default: a new, empty scope.
+   */
   scope?: string | undefined;
   /** Default: all four. */
   rights?: readonly Right[] | undefined;
@@ -21,12 +24,14 @@ export interface CreateKeyOptions extends CallOptions {
 }
 
 export interface TokenOptions extends CallOptions {
-  /** Default: those of the API key. */
+  /** A token needs `rights` and `prefix`, or else `topics` or `all`. */
   rights?: readonly Right[] | undefined;
   /** The token can use only keys and topics that begin with this. */
   prefix?: string | undefined;
   /** It can only subscribe, and only to these topics, or prefixes followed by `*`. */
   topics?: readonly string[] | undefined;
+  /** `rights` and `prefix` are those of the API key, if you leave them out. */
+  all?: boolean;
   /** Names the visitor in audit lines. All tokens of a subject share their limits. */
   subject?: string;
   limits?: TokenLimits;
@@ -87,8 +92,7 @@ export interface Cluster extends Record<string, unknown> {
 /** A node answers a change of its cluster within nine seconds. */
 const CHANGE_PATIENCE = 12;
 
-const TOKEN_RESTRICTIONS = ["rights", "prefix", "topics"];
-const KEY_RESTRICTIONS = ["rights", "prefix"];
+const KEY_RESTRICTIONS = ["rights", "prefix", "expiresIn"];
 const NOT_RESTRICTING = ["undefined", "null", "function", "symbol"];
 
 /** A plain copy of options, in which these may also be getters or inherited. */
@@ -148,23 +152,12 @@ export async function createToken(
   expiresIn: number,
   options: TokenOptions | undefined,
 ): Promise<Token> {
-  // Neither a missing `await` nor a lookup that has found nothing may sign away the whole key.
-  // `grants["__proto__"]` finds Object.prototype.
-  if (!options || tagOf(options) !== "Object" || options === Object.prototype) {
-    throw new TypeError("the options of createToken restrict nothing; leave them out to mean that");
-  }
-  const names = [...TOKEN_RESTRICTIONS, "subject", "limits"];
-  const { signal, ...fields } = copyOf(options, [...names, "signal"]);
+  const names = ["rights", "prefix", "topics", "all", "subject", "limits", "signal"];
+  const { signal, ...fields } = copyOf(options ?? {}, names);
   refuseMissing(fields, Object.keys(fields));
-  const hasVisitor = "subject" in fields || "limits" in fields;
-  if (hasVisitor && !TOKEN_RESTRICTIONS.some((name) => name in fields)) {
-    throw new TypeError("subject and limits restrict nothing; add rights, prefix or topics");
-  }
   const limits = fields.limits && tokenLimitFields(fields.limits);
   // The server refuses an unknown option. To drop it could give the token more than was meant.
   const request = post("/token", { ...fields, limits, expires_in: expiresIn }, { keyed: false });
-  if (hasVisitor) await transport.needLevel(8, "a token with a subject or limits", { signal });
-  else await transport.needLevel(7, "a short-lived token", { signal });
   type Body = { token: string; expires_at: string };
   const { body } = await transport.send<Body>(request, { effect: "none", signal });
   return { token: body.token, expiresAt: new Date(body.expires_at) };
@@ -181,18 +174,15 @@ export class Admin {
   }
 
   /**
-   * Creates an API key. No other call ever shows `key`. Beside `scope`, `rights` and `prefix`
+   * Creates an API key. No other call ever shows `key`. Beside `scope`, a restriction
    * cannot be undefined or null. A browser may resend the request, so there the call takes its key
    * back if another one of that name has appeared meanwhile.
    */
   async createKey(name: string, options?: CreateKeyOptions): Promise<{ id: string; key: string }> {
-    const names = [...KEY_RESTRICTIONS, "expiresIn", "scope", "limits", "signal"];
+    const names = [...KEY_RESTRICTIONS, "scope", "limits", "signal"];
     const given = copyOf(options ?? {}, names);
     if (given.expiresIn) given.expiresIn = secondsOf("expiresIn", given.expiresIn);
     if (given.scope) refuseMissing(given, KEY_RESTRICTIONS);
-    if (given.scope && "expiresIn" in given && typeof given.expiresIn !== "number") {
-      warnOnce("createKey's expiresIn is not a number;", "without one, a key never expires");
-    }
     // The server refuses an unknown option. To drop it could give the key more than was meant.
     const { signal, expiresIn, limits, ...others } = given;
     const fields = {
@@ -201,7 +191,6 @@ export class Admin {
       expires_in: expiresIn,
       limits: limits ? limitFields(limits) : undefined,
     };
-    if (limits) await this.#transport.needLevel(7, "a new scope with limits", { signal });
     const create = async () => {
       const created = await this.#write("/admin/api/create", fields, { signal });
       const { id, key } = created as { id: string; key: string };
@@ -216,7 +205,8 @@ export class Admin {
       try {
         const after = await this.#idsOf(name, signal);
         if (after.every((id) => id === created.id || before.includes(id))) return created;
-        await (others.scope ? this.revokeKey(created.id) : this.deleteKey(created.id));
+        if (others.scope) await this.revokeKey(created.id);
+        else await this.deleteKey(created.id, { data: true });
       } catch (cause) {
         throw new OutcomeUnknown(`the key '${name}' may have been created twice`, { cause });
       }
@@ -236,9 +226,14 @@ export class Admin {
     await this.#write("/admin/api/revoke", { id }, options);
   }
 
-  /** Deletes an API key and its data. If other keys share the data, it needs `data: true`. */
-  async deleteKey(id: string, options?: CallOptions & { data?: boolean }): Promise<void> {
-    await this.#write("/admin/api/delete", { id, data: options?.data }, options);
+  /** Deletes the data of an API key's scope, and all its keys. */
+  async deleteKey(id: string, options: CallOptions & { data: true }): Promise<void> {
+    if ((options as { data?: unknown } | undefined)?.data !== true) {
+      throw new TypeError(
+        "deleteKey deletes the tenant's data; pass { data: true }, or use revokeKey",
+      );
+    }
+    await this.#write("/admin/api/delete", { id, data: true }, options);
   }
 
   /** The limits and the use of a scope. Any API key may ask for its own, without `scope`. */

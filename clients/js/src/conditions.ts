@@ -21,11 +21,6 @@ export type CacheConditions = Omit<Conditions, "index">;
 export const CACHE_CONDITIONS = "exists, oldValue, lock, fence";
 export const CONDITIONS = `index, ${CACHE_CONDITIONS}`;
 
-/** A node before 0.4.0 would ignore conditions, and write. */
-export function hasConditions({ exists, oldValue, index, lock, fence }: Conditions): boolean {
-  return [exists, oldValue, index, lock, fence].some((condition) => condition !== undefined);
-}
-
 /** The fields for values and conditions. `oldValue` shares the encoding of the values. */
 export function conditional(values: Record<string, Value>, conditions: Conditions): object {
   const { exists, oldValue, index, lock, fence } = conditions;

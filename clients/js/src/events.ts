@@ -1,7 +1,6 @@
 import { tagOf } from "./options.js";
 import { Stream, type StreamOptions } from "./stream.js";
-import { checkPattern } from "./topics.js";
-import type { Feature, Transport } from "./net/transport.js";
+import type { Transport } from "./net/transport.js";
 import { decode } from "./value.js";
 
 export interface TopicEvent {
@@ -46,9 +45,6 @@ export function subscribe(
   for (const one of topic) {
     if (Object(one) === one)
       throw new TypeError(`subscribe takes a string as topic, but got: ${tagOf(one)}`);
-    checkPattern(one);
   }
-  const feature: Feature | undefined =
-    topic.length > 1 ? [7, "a subscription to several topics"] : undefined;
-  return new Stream(transport, "/events/stream", { topic, rewind: true }, options, parse, feature);
+  return new Stream(transport, "/events/stream", { topic, rewind: true }, options, parse);
 }

@@ -79,9 +79,7 @@ async function lineUp<Body>(
     const left = rounds === 1 ? wait : Math.max(end - now(), 0);
     const isProbe = rounds === 1 && waits >= MANY_WAITS;
     const hold = isProbe ? 0 : Math.round(Math.min(left, HOLD) * 1000) / 1000;
-    // The level may be unknown or outdated, and a node before 0.8.0 must ignore `consumer`.
-    const strict = fields.consumer === undefined;
-    const request = post(path, { ...fields, wait: hold || undefined }, { strict });
+    const request = post(path, { ...fields, wait: hold || undefined });
     const timeout = Math.max(left, transport.timeout);
     const policy = { effect: "keyed", signal, cut, timeout } as const;
     if (hold) waits++;

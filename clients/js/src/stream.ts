@@ -6,7 +6,7 @@ import { Exchange } from "./net/exchange.js";
 import { isEndpointRefusal } from "./net/failures.js";
 import { backoff, now, Scope, sleep } from "./time.js";
 import { NoToken, SignedOut } from "./net/token.js";
-import { withQuery, type Feature, type Query, type Transport } from "./net/transport.js";
+import { withQuery, type Query, type Transport } from "./net/transport.js";
 
 export interface StreamOptions {
   /** The cursor after which to resume. */
@@ -23,9 +23,6 @@ interface Block {
 
 /** The seconds between two pings. A stream is dead when two are missing, and a second more. */
 const PING = 2;
-
-/** Nodes before 0.4.0 ping by their own setting, every 30 s by default, and do not name it. */
-const SILENCE_OF_OLD_NODES = 65;
 
 /** The seconds for which a stream replaces refused tokens. They may be a proxy's error texts. */
 const TOKEN_PATIENCE = 60;
@@ -61,7 +58,6 @@ async function* blocksOf(exchange: Exchange, silence: number): AsyncGenerator<Bl
 export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposable {
   readonly #stop = new AbortController();
   readonly #items: AsyncGenerator<Item | undefined, void>;
-  readonly #feature: Feature | undefined;
   #opened: Promise<unknown> | undefined;
   #cursor: string | undefined;
   #isConnected = false;
@@ -73,10 +69,8 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
     query: Query,
     options: StreamOptions,
     parse: (frame: never, cursor: string | undefined) => Item,
-    feature?: Feature,
   ) {
     this.#cursor = options.after;
-    this.#feature = feature;
     this.#items = this.#follow(transport, path, query, options.signal, parse);
   }
 
@@ -140,7 +134,6 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
         exchange.mayMove = (node) => !attempts.movedFrom.has(node);
         try {
           await renewal?.ready(scope.signal);
-          if (this.#feature) await transport.needLevel(...this.#feature, { signal: scope.signal });
           const target = withQuery(path, { ...query, ping: PING, after: this.#cursor });
           let count = 0;
           for await (const { id, data } of connect(transport, exchange, target)) {
@@ -215,13 +208,11 @@ async function* connect(transport: Transport, exchange: Exchange, path: string) 
   }
   transport.noteServed();
   exchange.observer = undefined; // A node that is cut off from its peers still sends pings.
-  const ping = Number(headers.get("ping-interval"));
   let isAccepted = false;
-  for await (const block of blocksOf(exchange, ping ? 2 * ping + 1 : SILENCE_OF_OLD_NODES)) {
+  for await (const block of blocksOf(exchange, 2 * PING + 1)) {
     isAccepted ||= block.id !== undefined || block.data !== undefined;
     if (isAccepted) yield block;
   }
-  // In place of 429 and 503, nodes before 0.4.0 send fetch a stream without content.
   throw new Unavailable(`${node} has ${isAccepted ? "ended" : "refused"} the stream`);
 }
 

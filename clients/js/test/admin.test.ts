@@ -1,5 +1,5 @@
 // The calls for the root token that the conformance suite leaves out.
-import { AuthenticationFailed, Conflict } from "insi";
+import { AuthenticationFailed } from "insi";
 import { expect, test } from "vitest";
 
 import { client } from "./helpers.js";
@@ -31,7 +31,7 @@ test("shared data outlasts a revocation, and is deleted only on request", async 
   const db = client({ token: owner.key });
   await db.set("k", "v");
   await admin.revokeKey(revoked.id);
-  await expect(admin.deleteKey(deleted.id)).rejects.toThrow(Conflict);
+  await expect(admin.deleteKey(deleted.id, {} as never)).rejects.toThrow(/revokeKey/);
   expect((await db.get("k"))?.text).toBe("v");
   await admin.deleteKey(deleted.id, { data: true });
   await expect(db.get("k")).rejects.toThrow(AuthenticationFailed);

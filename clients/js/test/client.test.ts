@@ -68,14 +68,14 @@ describe("arguments", () => {
     expect(((error as Error).cause as Error).cause).toBe(thrown);
   });
 
-  test("a URL may have the parameters of another library, and a path a stray %", async () => {
+  test("a URL may have the parameters of another library", async () => {
     const warn = vi.spyOn(console, "warn").mockReturnValue();
     onTestFinished(() => warn.mockRestore());
     const { host } = new URL(process.env.INSI_ENDPOINT ?? "");
     const db = client({ endpoints: `insi://${host}?connect_timeout=3` });
     expect(warn).toHaveBeenCalledOnce();
     await db.set("5% off", "1");
-    expect(await db.call("/get?key=5%%20off")).toMatchObject({ data: "1" });
+    expect(await db.call("/get?key=5%25%20off")).toMatchObject({ data: "1" });
   });
 
   test("what JavaScript would convert in silence is refused", async () => {
@@ -359,7 +359,7 @@ describe("a lock whose grant took long", () => {
 });
 
 describe("streams", () => {
-  test("a stream without content is a refusal, as old nodes send it to fetch", async () => {
+  test("a stream without content is a refusal", async () => {
     const refusing = await serve((_, response) => {
       response.setHeader("content-type", "text/event-stream").end("retry: 5000\n\n");
     });
@@ -478,7 +478,7 @@ describe("workers", () => {
     async (name, fail, cause) => {
       const [stop, onError] = [new AbortController(), vi.fn()];
       const queue = client({ onError }).queue(name);
-      const id = (await queue.push("x")) ?? "";
+      const id = await queue.push("x");
       await queue.work(() => (stop.abort(), fail()), stop);
       expect((await queue.item(id))?.error).toMatch(cause);
       expect(onError).toHaveBeenCalledWith(
@@ -501,7 +501,7 @@ describe("workers", () => {
     });
     const queue = db.queue("own", { lease: 600 });
     const stop = new AbortController();
-    const id = (await queue.push("x")) ?? "";
+    const id = await queue.push("x");
     let runs = 0;
     const handler = async (job: Job) => {
       runs++;
@@ -525,7 +525,7 @@ describe("workers", () => {
     const db = client({ onError: vi.fn() });
     const queue = db.queue(name, { lease: 600 });
     const stop = new AbortController();
-    const id = (await queue.push("x")) ?? "";
+    const id = await queue.push("x");
     const seen: unknown[] = [];
     const handler = async (job: Job) => {
       if (job.attempt > 1) return seen.push("worked");
@@ -544,9 +544,9 @@ describe("workers", () => {
     const [db, stop] = [client({ onError: vi.fn() }), new AbortController()];
     const queue = db.queue("pair", { lease: 600 });
     await queue.push("other");
-    const id = (await queue.push("own")) ?? "";
+    const id = await queue.push("own");
     const other = (await queue.pop()) as Job;
-    await queue.remove([other.id ?? ""]);
+    await queue.remove([other.id]);
     await queue.work((job) => (stop.abort(), job.tx.ack(other)), stop);
     expect((await queue.item(id))?.error).toMatch(/^LeaseLost/);
   });
@@ -556,7 +556,7 @@ describe("workers", () => {
     const queue = db.queue("relaxed");
     await db.queue("relaxed", { lease: 100 }).push("a");
     await (await queue.pop())?.ack();
-    const id = (await db.queue("relaxed", { lease: 900 }).push("b")) ?? "";
+    const id = await db.queue("relaxed", { lease: 900 }).push("b");
     const clock = performance.now.bind(performance);
     const later = vi.spyOn(performance, "now").mockImplementation(() => clock() + 10_000);
     onTestFinished(() => later.mockRestore());
@@ -616,7 +616,7 @@ describe("workers", () => {
       release();
       await Promise.allSettled(burst);
     }
-    expect((await db.queue("busy").item(job.id ?? ""))?.due).toBeGreaterThan(500);
+    expect((await db.queue("busy").item(job.id))?.due).toBeGreaterThan(500);
   });
 
   test("an extend for each item is sent once, although commits are in flight", async () => {

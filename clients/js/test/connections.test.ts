@@ -26,7 +26,7 @@ describe("connections", () => {
         slots.add(new Headers(headers).get("idempotency-slot")?.split(":")[0]);
         await setImmediate();
         underWay--;
-        return new Response(ANSWER, { headers: { "insi-level": "4" } });
+        return new Response(ANSWER);
       },
     });
     await times(50, (at) => db.blobs.put(`k${at}`, "x"));
@@ -294,23 +294,14 @@ describe("pipelines", () => {
 });
 
 describe("slots", () => {
-  /** A client of a node that has `level`, and gives the next requests to `faults`. */
-  async function played(level: number) {
+  /** A client of a node that gives the next requests to `faults`. */
+  async function played() {
     const node = {
-      level,
       faults: [] as ((response: ServerResponse, request: IncomingMessage) => void)[],
       slots: [] as (string | undefined)[],
-      marks: [] as boolean[],
-      asked: 0,
     };
     const endpoints = await serve((request, response) => {
-      if (request.method === "GET") {
-        node.asked++;
-        return response.end(JSON.stringify({ level: node.level }));
-      }
-      request.on("data", (body) => node.marks.push(String(body).includes('"evict":true')));
-      node.slots.push(request.headers["idempotency-slot"]?.toString());
-      if (node.level >= 4) response.setHeader("insi-level", node.level);
+      node.slots.push(request.resume().headers["idempotency-slot"]?.toString());
       const fault = node.faults.shift();
       request.on("end", () => (fault ? fault(response, request) : response.end('{"results":[]}')));
     });
@@ -318,22 +309,8 @@ describe("slots", () => {
   }
   const reused = (response: ServerResponse) => refuse(response, 422, "KEY_REUSED");
 
-  test("a call keeps its choice across the raise of the level, and across a restore", async () => {
-    const { node, db } = await played(4);
-    node.faults = [(response) => refuse(response, 503, "OUTCOME_UNKNOWN")];
-    await db.set("k", "1");
-    await db.set("k", "2");
-    node.level = 3;
-    node.faults = [(response) => refuse(response, 503, "UPGRADE_PENDING")];
-    await db.set("k", "3");
-    await db.set("k", "4");
-    const name = /^[a-z0-9]{32}/.exec(node.slots[2] ?? "")?.[0] ?? "a name";
-    const [first, second] = [`${name}:1`, `${name}:2`];
-    expect(node.slots).toEqual([undefined, undefined, first, second, second, undefined]);
-  });
-
   test("one that a clone has used is dropped, and a write in doubt is not repeated", async () => {
-    const { node, db } = await played(4);
+    const { node, db } = await played();
     await db.set("k", "1");
     node.faults = [reused];
     await db.set("k", "2");
@@ -341,22 +318,7 @@ describe("slots", () => {
     await expect(db.set("k", "3")).rejects.toThrow(OutcomeUnknown);
     node.faults = [reused, reused];
     await expect(db.set("k", "4")).rejects.toThrow(KeyReused);
-    expect(node.slots.slice(1).map((slot) => slot?.slice(-1))).toEqual(Array.from("112211"));
-  });
-
-  test("evict is sent from the first write on, but only at level 4", async () => {
-    const { node, db } = await played(3);
-    await db.cache.set("k", "1", { evict: true });
-    node.level = 4;
-    await db.cache.set("k", "1", { evict: true });
-    await db.cache.create("k", "1", { evict: true });
-    await db.tx().cacheSet("k", "1", { evict: true }).commit();
-    await db.cache.set("k", "1");
-    expect([node.asked, node.marks]).toEqual([1, [false, false, true, true, false]]);
-
-    const fresh = await played(4);
-    await fresh.db.cache.set("k", "1", { evict: true });
-    expect(fresh.node.marks).toEqual([true]);
+    expect(node.slots.slice(1).map((slot) => slot?.slice(-1))).toEqual(Array.from("212211"));
   });
 });
 

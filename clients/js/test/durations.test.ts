@@ -58,7 +58,7 @@ const USES: Record<string, [Use, field?: string]> = {
   results: [
     async (db, results, key) => {
       const queue = db.queue(key, { results });
-      const id = (await queue.push("x")) ?? "";
+      const id = await queue.push("x");
       await (await queue.pop({ wait: results }))?.ack();
       await queue.result(id, { wait: results });
     },
@@ -129,7 +129,7 @@ test("a sleep of a duration lasts that long", async () => {
   const db = client();
   const job = await popped(db, "sleeper");
   await job.sleep("nap", Temporal.Duration.from({ hours: 1 })).catch(unlessSuspended);
-  expect((await db.queue("sleeper").item(job.id ?? ""))?.due).toBeCloseTo(3600, -3);
+  expect((await db.queue("sleeper").item(job.id))?.due).toBeCloseTo(3600, -3);
 });
 
 const week = Temporal.Duration.from({ weeks: 1 });
@@ -144,7 +144,7 @@ test.each([
     client({ onError: vi.fn() }).queue(`ignored ${name}`),
     new AbortController(),
   ];
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   await queue.work((job) => call(job).catch(() => stop.abort()), stop);
   expect(await queue.item(id)).toBeDefined();
 });

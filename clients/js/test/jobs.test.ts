@@ -10,7 +10,7 @@ import { client, latch, shortenTimers } from "./helpers.js";
 test("a handler that returns an object commits without a result, with one report", async () => {
   const [db, onError] = [client(), vi.fn()];
   const queue = db.queue("objects", { results: 60 });
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   const stop = new AbortController();
   const handler = (job: Job) => {
     stop.abort();
@@ -27,7 +27,7 @@ test("a handler that returns an object commits without a result, with one report
 test("a transaction of the program that acknowledges a job stores its result", async () => {
   const db = client();
   const queue = db.queue("by hand", { results: 60 });
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   const job = (await queue.pop()) as Job;
   job.setResult(Uint8Array.of(255));
   expect((await db.tx().ack(job).add("by hand", 1).commit()).results).toHaveLength(2);
@@ -114,7 +114,7 @@ test.concurrent.for(["nack", "postpone"])("no renewal arrives after a %s", async
 test("a handler that blocks the event loop beyond its timeout fails, too", async () => {
   const db = client();
   const queue = db.queue("blocking", { lease: 600 });
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   const stop = new AbortController();
   function handler(): void {
     const clock = vi.spyOn(performance, "now").mockReturnValue(performance.now() + 61_000);
@@ -128,7 +128,7 @@ test("a handler that blocks the event loop beyond its timeout fails, too", async
 test("a retrial keeps the finished run of the same attempt", async () => {
   const db = client();
   const queue = db.queue("retrial", { lease: 600, maxAttempts: 3, dead: "retrial.dead" });
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   const [stop, patience] = [new AbortController(), { timeout: 60_000 }];
   const attempts: number[] = [];
   async function handler(job: Job): Promise<void> {
@@ -177,7 +177,7 @@ test.each([
 test("after a stall, the longer lease outlasts the handler's extend, but not its run", async () => {
   const [db, key] = [client(), "stalled"];
   const queue = db.queue(key, { lease: 600 });
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   const stop = new AbortController();
   const leases: number[] = [];
   async function handler(job: Job): Promise<void> {
@@ -214,7 +214,7 @@ test.for([
 ] as const)("the lease of a job that %s", async ([key, stall, absence, lease]) => {
   const [db, skip, timers] = [client(), skipper(), shortenTimers(10)];
   const queue = db.queue(key, { lease: 600 });
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   const stop = new AbortController();
   let [other, due] = [undefined as { id: string } | undefined, 0];
   async function handler(job: Job): Promise<void> {
@@ -238,7 +238,7 @@ test.for([
 test("after a step has stalled, the next step has a longer lease", async () => {
   const [db, key, skip] = [client(), "stalled step", skipper()];
   const queue = db.queue(key, { lease: 600 });
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   const stop = new AbortController();
   let [conversions, due] = [0, 0];
   async function handler(job: Job): Promise<void> {
@@ -258,7 +258,7 @@ test("after a step has stalled, the next step has a longer lease", async () => {
 test("a step that stalls and then fails gets a longer lease, in which it can use a try", async () => {
   const [db, key, skip] = [client(), "stalled failure", skipper()];
   const queue = db.queue(key, { lease: 600 });
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   const stop = new AbortController();
   let due = 0;
   async function handler(job: Job): Promise<void> {
@@ -290,7 +290,7 @@ test("an attempt fails once its commit has been refused for five minutes", async
   });
   onTestFinished(() => db.close());
   const [queue, stop] = [db.queue("refused", { lease: 9000 }), new AbortController()];
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   const options = { signal: stop.signal, onError: vi.fn(), retryDelay: () => (stop.abort(), 600) };
   await queue.work((job) => job.tx.add("refused", 1), options);
   expect((await queue.item(id))?.error).toContain("StorageFull");
@@ -307,7 +307,7 @@ test.each([
 ])("a wrong retryDelay loses no error (%#)", async (retryDelay) => {
   const queue = client().queue(`delay-${crypto.randomUUID()}`, { lease: 600 });
   const [stop, onError] = [new AbortController(), vi.fn()];
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   const handler = () => {
     stop.abort();
     throw new Error("no paper");
@@ -387,7 +387,7 @@ const AFTER_A_LOSS: [string, (job: Job) => unknown, isDone: boolean][] = [
 test.for(AFTER_A_LOSS)("a handler loses its lease, and %s", async ([name, react, isDone]) => {
   const [db, stop, onError] = [client(), new AbortController(), vi.fn()];
   const queue = db.queue(name, { lease: 600 });
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   async function handler(job: Job): Promise<void> {
     stop.abort();
     await db.get("k", { signal: job.lost });
@@ -404,7 +404,7 @@ test.for(AFTER_A_LOSS)("a handler loses its lease, and %s", async ([name, react,
 
 test.for([10, 3000])("an error of %i characters keeps its cause and own frame", async (length) => {
   const queue = client().queue(`causes ${length}`, { lease: 600 });
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   async function kept(error: Error): Promise<string | undefined> {
     await (await queue.pop())?.nack({ error });
     return (await queue.item(id))?.error;
@@ -420,7 +420,7 @@ test.for([10, 3000])("an error of %i characters keeps its cause and own frame", 
 
 test("the text of an error stays whole if it fits", async () => {
   const queue = client().queue("whole text", { lease: 600 });
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   const error = new Error("x".repeat(1010), { cause: new Error("no answer") });
   await (await queue.pop())?.nack({ error });
   expect((await queue.item(id))?.error).toContain(String(error));
@@ -429,7 +429,7 @@ test("the text of an error stays whole if it fits", async () => {
 test.for([true, false])("a stream with job.lost is open at the loss: %s", async (isOpen) => {
   const [db, stop] = [client(), new AbortController()];
   const queue = db.queue(`stream-${isOpen}`, { lease: 600 });
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   async function handler(job: Job): Promise<void> {
     stop.abort();
     const lose = () => job._attempt.lease.lose(new LeaseLost("an outage"));

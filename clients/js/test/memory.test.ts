@@ -22,7 +22,12 @@ async function bytesInUse(): Promise<number> {
 }
 
 test("calls leave nothing behind in a client or a signal that lives on", async () => {
-  const body = JSON.stringify({ index: 1, fence: 1, ttl: 30, id: "1", value: "", lease: 30 });
+  const body = JSON.stringify({
+    index: 1,
+    fence: 1,
+    ttl: 30,
+    items: [{ id: "1", value: "", lease: 30 }],
+  });
   const db = client({ fetch: () => Promise.resolve(new Response(body)) });
   const queue = db.queue("q", { lease: 30 });
   const { signal } = new AbortController();

@@ -13,7 +13,7 @@ let queues = 0;
 async function pushed() {
   const db = client();
   const queue = db.queue(`steps ${++queues}`, { dead: `steps ${queues}.dead` });
-  const id = (await queue.push("x")) ?? "";
+  const id = await queue.push("x");
   const stepsOf = async () => {
     const path = `/queue/items?key=${encodeURIComponent(queue.name)}&job=${id}&journal=true`;
     const { data } = await db.call<{ data: { journal?: { step: string }[] }[] }>(path);

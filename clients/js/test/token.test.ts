@@ -11,7 +11,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 
 import { client, latch } from "./helpers.js";
 
-const mint = async (seconds = 600) => (await client().createToken(seconds)).token;
+const mint = async (seconds = 600) => (await client().createToken(seconds, { all: true })).token;
 
 test("a token is narrower than its key, and no option is dropped", async () => {
   const backend = client();
@@ -29,19 +29,21 @@ test("a token is narrower than its key, and no option is dropped", async () => {
 test("a restriction that is missing by mistake signs nothing", async () => {
   const wrong: unknown[] = [undefined, null, Promise.resolve({ prefix: "a" })];
   for (const name of ["topics", "prefix", "subject", "limits"]) {
-    wrong.push({ rights: ["subscribe"], [name]: undefined }, { rights: ["read"], [name]: null });
+    wrong.push({ all: true, [name]: undefined }, { all: true, [name]: null });
   }
   for (const options of wrong) {
-    await expect(client().createToken(600, options as object)).rejects.toThrow(/restrict nothing/);
+    await expect(client().createToken(600, options as object)).rejects.toThrow(
+      /restrict nothing|a token needs/,
+    );
   }
 });
 
 test("what a lookup finds in Object.prototype signs nothing", async () => {
   const [db, table] = [client(), {} as Record<string, never>];
   for (const user of ["constructor", "toString", "__proto__"]) {
-    await expect(db.createToken(600, table[user])).rejects.toThrow(/restrict nothing/);
+    await expect(db.createToken(600, table[user] as never)).rejects.toThrow(/a token needs/);
     for (const name of ["prefix", "topics", "subject", "limits"]) {
-      const options = { rights: ["read" as const], [name]: table[user] };
+      const options = { all: true, [name]: table[user] };
       await expect(db.createToken(600, options)).rejects.toThrow();
     }
   }
@@ -67,7 +69,7 @@ test("options may be getters", async () => {
 
 test("a 403 asks for one new token, and the old one outlasts a failure of that", async () => {
   let prefix = "token/a/";
-  const token = vi.fn(async () => (await client().createToken(600, { prefix })).token);
+  const token = vi.fn(async () => (await client().createToken(600, { prefix, all: true })).token);
   const db = client({ token });
   await db.get("token/a/1");
   prefix = "token/b/";

@@ -35,7 +35,7 @@ def test_shared_data_outlasts_a_revocation_and_is_deleted_only_on_request(admin)
     with insi.connect(token=owner.key) as db:
         db.set("k", "v")
         admin.revoke_key(revoked.id)
-        with pytest.raises(insi.Conflict):
+        with pytest.raises(ValueError, match="revoke_key"):
             admin.delete_key(deleted.id)
         assert db.get("k").value == "v"
         admin.delete_key(deleted.id, data=True)

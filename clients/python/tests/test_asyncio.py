@@ -308,7 +308,9 @@ def test_pushes_with_one_order_key_give_up_together_in_an_outage(balancer):
             return await asyncio.gather(*pushes, return_exceptions=True)
 
     balancer.go_down()
-    assert {type(error) for error in asyncio.run(main())} == {insi.Unavailable}
+    first, *later = map(type, asyncio.run(main()))
+    assert first is insi.OutcomeUnknown and later.count(insi.Unavailable) > 400
+    assert set(later) <= {insi.Unavailable, insi.OutcomeUnknown}
 
 
 @with_client

@@ -228,9 +228,9 @@ def test_a_node_refuses_a_large_upload_early(db):
     assert db.blobs.get("b").read() == b"first"
 
 
-@pytest.mark.parametrize(
-    ("query", "key"), [("5%", "5%"), ("5% é", "5% é"), ("%41%", "%41%"), ("5%25", "5%")]
-)
+@pytest.mark.parametrize(("query", "key"), [("a é", "a é"), ("5%25 é", "5% é"), ("%41", "A")])
 def test_the_path_of_a_call_may_be_quoted_or_not(db, query, key):
     db.set(key, "v")
     assert db.call(f"/get?key={query}")["data"] == "v"
+    with pytest.raises(insi.BadRequest, match="hex digits"):
+        db.call(f"/get?key={query}%")

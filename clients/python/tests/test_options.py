@@ -48,7 +48,6 @@ def test_a_mirror_is_a_mapping(db):
         (lambda db: db.counter("n").take(-1), "negative"),
         (lambda db: db.queue("q").worker(print, concurrency=0), "concurrency"),
         (lambda db: db.tx().check("k"), "exists"),
-        (lambda db: db.tx().fan_out("q", "text", then="end"), "list of values"),
     ],
 )
 def test_a_wrong_argument_is_named(db, call, message):

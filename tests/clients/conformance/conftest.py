@@ -172,7 +172,7 @@ def scripted(driver, servers):
     """scripted(answers…) returns a client, and the FakeServer that is its only node."""
 
     def make(*answers):
-        server = servers.enter_context(FakeServer(*answers, level=3))
+        server = servers.enter_context(FakeServer(*answers))
         return driver.connect(endpoints=[server.url], token="insi_scripted"), server
 
     return make

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import subprocess
 
 import pytest
 
@@ -12,14 +13,15 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import NAMES, PATIENCE, also_green
-from .proxy import at_level, drop_answer, has, is_write, replace_answer, reply
-from .test_fan_out import PART, check, fan_out, insic_work
+from .driver import NAMES, PATIENCE, also_green, environment
+from .proxy import drop_answer, has, replace_answer, reply
 from .test_jobs import LEASE
-from .test_rate_limits import LIMIT, TOO_OLD, names
+from .test_rate_limits import LIMIT, names
+from .test_screening import dead_letters
 
-RELEASES = os.environ.get("INSI_RELEASES", "").split()  # their folders, oldest first
-INSID_0_10 = os.path.join(RELEASES[9], "bin", "insid") if RELEASES else ""
+# While the file "hold" exists, a command reports that it has a part, and keeps it.
+PART = """v=$(cat); while [ -e hold ]; do touch held; sleep 0.05; done
+echo $v >>ran; [ "${v#bad}" = $v ]"""
 
 has_parts = has("/queue/push")
 
@@ -28,8 +30,19 @@ def begin(db, **settings):
     """Returns the batch "run", and the queues of its parts and of its final job."""
     jobs = db.open("queue", name="jobs", **{"lease": 600, "dead": "dead"} | settings)
     batch, final = db.open("batch", name="run"), db.open("queue", name="final")
-    batch("batch.begin", then=final)
+    batch("batch.begin", then=final, always=True)
     return batch, jobs, final
+
+
+@contextlib.contextmanager
+def insic_work(proxy, token, script, *flags, cwd=None):
+    variables = environment(INSI_ENDPOINT=",".join(proxy.urls), INSI_API_KEY=token)
+    command = [binaries.INSIC, "work", "jobs", *flags, "--", "sh", "-c", script]
+    with subprocess.Popen(command, env=variables, cwd=cwd) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
 
 
 def counts(batch):
@@ -115,18 +128,12 @@ def test_the_open_parts_are_listed_until_a_cancel_and_a_delete_remove_them(db):
     until(lambda: jobs("queue.length")["ready"] == 0, "no part is left", PATIENCE, 0.05)
 
 
-def test_at_level_10_the_outcome_of_a_cancel_is_unknown_and_parts_are_refused(connect, proxy):
-    proxy.change_answer = at_level(10)
-    proxy.always(has("/queue/batch/cancel"), reply(answer(index=7, results=[{}])))
-    assert connect().open("batch", name="run")("batch.try_cancel") is None
-    batch = connect(timeout=5).open("batch", name="run")
-    assert "1.1.0 on all nodes" in batch.fails("batch.parts", *TOO_OLD).message
-
-
-def test_a_batch_without_a_seal_is_abandoned(db):
+def test_the_final_job_of_an_incomplete_batch_is_a_dead_letter_by_default(db):
     batch, final = db.open("batch", name="run"), db.open("queue", name="final")
     batch("batch.begin", then=final, seal_after=0.1)
-    assert final("queue.pop", wait=30) and counts(batch) == ("abandoned", 0, 0, 0)
+    (letter,) = dead_letters(db, "final")
+    assert letter["error"] == "batch: abandoned" and counts(batch) == ("abandoned", 0, 0, 0)
+    assert final("queue.pop") is None
 
 
 def test_one_transaction_starts_a_batch_and_creates_its_queues(db, api):
@@ -221,26 +228,6 @@ def test_push_many_does_not_claim_that_nothing_was_written(connect, proxy):
     assert counts(batch)[1] == 500
 
 
-def test_no_part_runs_without_its_batch_below_level_10(connect, proxy):
-    proxy.change_answer = at_level(9)
-    db = connect(timeout=5)
-    batch, jobs = db.open("batch", name="run"), db.open("queue", name="jobs")
-    part = {"queue": jobs, "value": "x"}
-    for call in (
-        batch.start("batch.begin", then=jobs),
-        batch.start("batch.push", **part),
-        batch.start("batch.push_many", queue=jobs, parts=["x"]),
-        db.start("tx", calls=[{"op": "batch_push", "batch": batch, **part}]),
-        db.start("batches", prefix=""),
-        *(
-            batch.start(f"batch.{op}")
-            for op in ("seal", "cancel", "delete", "progress", "failures")
-        ),
-    ):
-        assert "1.0.0 on all nodes" in call.error(*TOO_OLD).message
-    assert not proxy.seen(is_write)
-
-
 @pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.timeout(300)
@@ -313,33 +300,3 @@ def test_all_take_part_while_workers_and_the_leader_are_killed(
     by_insic = (tmp_path / "ran").read_text().split()
     assert len(by_go) == len(set(by_go))
     assert {*by_go, *by_insic} >= {part for part in parts if part.startswith("good")}
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(300)
-@pytest.mark.skipif(not os.access(INSID_0_10, os.X_OK), reason="`make releases` builds 0.10.0")
-@pytest.mark.expiry
-def test_a_fan_out_of_0_10_0_ends_after_the_upgrade(make_cluster, make_proxy, get_driver):
-    cluster = make_cluster(3)
-    for node in cluster.nodes:
-        node.insid = INSID_0_10
-    cluster.start().wait_voters()
-    how = {"endpoints": make_proxy(cluster).urls, "token": cluster.create_key("upgrade")}
-    clients = [get_driver(name).connect(**how) for name in NAMES]
-    impatient = [get_driver(name).connect(**how, timeout=1) for name in NAMES]
-    queues = [db.open("queue", name="jobs") for db in clients]
-    jobs, final = fan_out(clients[0], ["held", "bad", *"x" * 3 * len(NAMES)])
-    held, bad = jobs.open("queue.pop"), jobs.open("queue.pop")
-    bad("job.fail", error="no")
-
-    for node in cluster.nodes:
-        for db, queue in zip(impatient, queues, strict=True):
-            db.open("batch", name="run").fails("batch.seal", *TOO_OLD)
-            db.open("queue", name="jobs", **LIMIT).fails("queue.pop", *TOO_OLD)
-            queue.open("queue.pop")("job.ack")
-        assert check(final) is None and node.stop() == 0
-        node.insid = binaries.INSID
-        node.start()
-    batch, _, _ = begin(clients[-1])  # it waits for the level
-    held("job.ack")
-    assert check(final) == ["bad"] and counts(batch) == ("filling", 0, 0, 0)

@@ -13,7 +13,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .proxy import cut_answer, drop_answer, format_head, has, is_write
+from .proxy import cut_answer, drop_answer, format_head, has, is_any
 
 AWKWARD_KEYS = ["a b+c&d=e", "a/../b", "./c", "//", "100%2F?#", "é\u2028😀", 'quote"\\', "a\nb"]
 AWKWARD_VALUES = ["", "\ufeffmark", "é\u2028😀\r\n\0", "null", bytes(range(256)), b"\xed\xa0\x80"]
@@ -330,7 +330,7 @@ def test_sold_out_does_not_stay_after_a_restock(db, api):
     assert reading.values(api) == {"order:9": "x"}
 
 
-def test_own_bodies_are_strict_and_without_nulls_but_those_of_call_are_not(db, proxy):
+def test_each_request_is_strict_and_own_bodies_have_no_nulls(db, proxy):
     db("cache.set", key="k", value="1")
     db("cache.add", key="k", amount="1")
     db.open("lock", key="k")("lock.release")
@@ -338,13 +338,16 @@ def test_own_bodies_are_strict_and_without_nulls_but_those_of_call_are_not(db, p
     jobs("queue.push", value="x")
     jobs.open("queue.pop")("job.nack")
     db("tx", calls=[{"op": "cache_set", "key": "k", "value": "1"}])
-    for request in proxy.seen(is_write):
-        assert request.headers.get("prefer") == "handling=strict", request
-        assert b"null" not in request.body, request
+    assert not proxy.seen(lambda request: b"null" in request.body)
 
-    index = db("call", path="/set", body={"key": "k", "value": "1", "remark": None})["index"]
+    db.fails("call", "BadRequest", path="/set", body={"key": "k", "value": "1", "remark": 1})
+    index = db("call", path="/set", body={"key": "k", "value": "1"})["index"]
     assert db("call", path="/get?key=k") == {"data": "1", "index": index}
     db.fails("call", "NotFound", path="/get?key=missing")
+    db("list", prefix="")
+    db("blobs.stat", key="k")
+    db.open("mirror", prefix="")
+    assert {request.headers.get("prefer") for request in proxy.seen(is_any)} == {"handling=strict"}
 
 
 def test_blobs(db, api, tmp_path):
@@ -441,6 +444,21 @@ def test_administration(connect, db, three, tmp_path):
 
     assert {reader["id"], writer["id"]} <= set(root("admin.list_keys"))
     root("admin.revoke_key", id=reader["id"])
-    root("admin.delete_key", id=writer["id"])
+    root("admin.delete_key", id=writer["id"], data=True)
     assert not {reader["id"], writer["id"]} & set(root("admin.list_keys"))
     as_reader.fails("get", "AuthenticationFailed", key="a/1")
+
+
+def test_a_sum_below_0_refuses_a_transaction_unless_it_may_become_0(db):
+    db("counter.set", key="ada", amount="3")
+    debit, credit = ({"op": "add", "key": key} for key in ("ada", "bob"))
+    calls = [credit | {"amount": "5"}, debit | {"amount": "-5"}]
+    assert db.fails("tx", "Insufficient", calls=calls).call == 1
+    db("tx", calls=[debit | {"amount": "-5", "exact": False}])
+    assert db("counter.get", key="ada") == db("counter.get", key="bob") == "0"
+
+
+def test_a_cas_without_a_ttl_keeps_the_expiry(db):
+    db("cache.set", key="k", value="1", ttl=9000)
+    db("cache.cas", key="k", old="1", value="2")
+    assert db("cache.get", key="k")["ttl"] > 8000

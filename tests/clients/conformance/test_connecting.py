@@ -1,19 +1,18 @@
-"""Endpoints, tokens and TLS, and nodes of release 0.3.0."""
+"""Endpoints, tokens and TLS."""
 
 import dataclasses
-import json
 import subprocess
 
 import pytest
 
-from fake_server import Answer, FakeServer, refusal
+from fake_server import Answer, FakeServer, answer, refusal
 from harness import binaries
 from harness.certificates import Authority
 from harness.client import BASE, expect
 
 from . import reading
 from .driver import GREEN, NAMES, Failed
-from .proxy import has, is_any, reply, reset, with_json, without_header, without_parameter
+from .proxy import has, is_any, reply
 
 
 @pytest.mark.also_insic
@@ -119,149 +118,18 @@ def test_tls_with_a_private_ca_and_a_backup(make_cluster, get_driver, tmp_path):
         assert db("get", key=name)["value"] == "private"
 
 
-# ---- release 0.3.0, as docs/operations/upgrade-old.md describes it
-
-CONDITIONS = {"exists", "old_value", "index", "lock", "fence"}
-IGNORED_BY_0_3 = {
-    **dict.fromkeys(["/set", "/delete", "/append", "/atomic/add", "/atomic/delete"], CONDITIONS),
-    **dict.fromkeys(["/cache/set", "/cache/delete", "/queue/push", "/events"], CONDITIONS),
-    **dict.fromkeys(["/bump", "/cache/bump"], CONDITIONS | {"exact"}),
-    "/atomic/new": {"value"},
-    "/queue/nack": {"counts"},
-}
-
-
-def request_to_0_3(request):
-    def known(call, body):
-        ignored = IGNORED_BY_0_3.get(call, ())
-        return {name: value for name, value in body.items() if name not in ignored}
-
-    request = without_parameter(without_header(request, "prefer"), "ping")
-    assert not request.slot
-    if request.call == "/transaction":
-        return with_json(request, {"do": [known(one["call"], one) for one in request.json["do"]]})
-    if request.method == "POST":
-        return with_json(request, known(request.call, request.json))
-    return request
-
-
-def answer_of_0_3(request, answer):
-    for name in ("ping-interval", "insi-level"):
-        answer.headers.pop(name, None)
-    if answer.pieces or not answer.body:
-        return answer
-    body = json.loads(answer.body)
-    body.pop("reason", None)
-    if request.call == "/queue/pop" and request.json.get("count") == 1:
-        body.pop("items", None)
-    if request.call == "/healthz":
-        body["level"] = 2
-    return with_json(answer, body)
-
-
-def test_nodes_of_0_3_0_hold_the_same_promises(db, api, proxy):
-    proxy.change_request, proxy.change_answer = request_to_0_3, answer_of_0_3
-    assert db("get", key="k") is None
-    assert db("cache.get", key="k") is None
-    db("create", key="k", value="1")
-    db.fails("create", "Conflict", key="k", value="2")
-
-    update = db.start("update", key="k")
-    ask = update.next()
-    expect(api.set("k", "2"), 200)
-    ask.answer(value="stale")
-    update.next().answer(value="3")
-    update.result()
-    assert db.open("mirror", prefix="")("mirror.read") == {"k": "3"}
-
-    db("counter.set", key="stock", amount="5")
-    assert reading.counter(api, "stock") == 5
-    db.fails("counter.take", "Insufficient", key="stock", amount="6")
-    take = {"op": "take", "key": "stock", "amount": "3"}
-    db.fails("tx", "Insufficient", calls=[take, take])
-    db.fails("tx", "Conflict", calls=[take, {"op": "create", "key": "k", "value": "x"}])
-
-    jobs = db.open("queue", name="jobs")
-    for value in "ab":
-        jobs("queue.push", value=value)
-    assert jobs("queue.pop")["value"] == "a"
-    assert jobs.start("queue.work", concurrency=1).next().value == "b"
-
-
-@pytest.mark.expiry
-def test_what_a_node_of_0_3_0_would_ignore_is_not_sent(connect, api, proxy, tmp_path):
-    expect(api.queue_new("jobs"), 200)
-    (source := tmp_path / "source").write_bytes(b"x")
-    proxy.change_answer = answer_of_0_3
-    db = connect(timeout=1)
-    jobs, put = db.open("queue", name="jobs"), {"key": "k", "file": str(source)}
-    calls = [
-        jobs.start("queue.pause"),
-        jobs.start("queue.resume"),
-        db.start("blobs.put", sha256=bytes(32), **put),
-        db.start("blobs.put", cache_control="no-store", **put),
-        db.start("blobs.put", content_disposition="inline", **put),
-    ]
-    for call in calls:
-        call.error("UpgradePending", "Unavailable")  # the second wraps the first in Go
-    assert proxy.seen() == proxy.seen(has("/limits"))  # asks for the level after a slow /healthz
-
-    asked = len(proxy.seen(has("/healthz")))
-    waiting = connect().open("queue", name="jobs").start("queue.pause")
-    proxy.wait_for(has("/healthz"), asked + 2)
-    proxy.change_answer = lambda request, answer: answer  # the upgrade is done
-    waiting.result()
-    assert api.queue_length("jobs").json["paused"]
-
-
-def test_a_node_of_0_3_0_never_drops_a_condition(connect, api, proxy):
-    expect(api.set("k", "1"), 200)
-    expect(api.cache_set("k", "1"), 200)
-    proxy.change_request, proxy.change_answer = request_to_0_3, answer_of_0_3
-    db = connect(timeout=4)
-    calls = [db.start(op, key="k", value="2", exists=False) for op in ("set", "cache.set")]
-    calls += [db.start(op, key="k", old_value="2") for op in ("delete", "cache.delete")]
-    for call in calls:
-        call.error()
-    assert (reading.values(api), api.cache_get("k").data) == ({"k": "1"}, "1")
-
-
-WAYS_TO_HIDE = {
-    "403": reply(Answer(403, b"Forbidden")),
-    "login": reply(Answer(302, b"", {"location": "/login"})),
-    "own text": reply(Answer(200, b"ok")),
-    "own json": reply(Answer(200, b'{"status":"ok"}')),
-    "no backend": reply(Answer(503, b"Service Unavailable")),
-    "reset": reset,
-}
-
-
-@pytest.mark.parametrize("way", WAYS_TO_HIDE)
-def test_a_client_learns_the_level_although_a_proxy_hides_healthz(connect, api, proxy, three, way):
-    proxy.always(has("/healthz"), WAYS_TO_HIDE[way])
-    for options in ({}, {"token": three.settings.root_token()}):
-        connect(**options)("cache.set", key="page", value="1", evict=True)
-        assert proxy.seen(has("/cache/set"))[-1].json["evict"] is True
-    connect()("set", key="k", value="1", exists=False)
-    connect().open("queue", name="jobs")("queue.push", value="x", priority=1)
-    assert connect().open("queue", name="jobs")("queue.pop")["priority"] == 1
-
-
-def test_an_old_node_whose_healthz_is_hidden_gets_no_mark_and_no_condition(db, proxy):
-    proxy.always(has("/healthz"), WAYS_TO_HIDE["403"])
-    proxy.change_answer = answer_of_0_3
-    for key in "ab":
-        db("cache.set", key=key, value="1", evict=True)
-    assert [sent.json.get("evict") for sent in proxy.seen(has("/cache/set"))] == [None, None]
-    assert len(proxy.seen(has("/healthz"))) == 1
-    db.fails("set", "BadResponse", key="k", value="1", exists=False)
-    assert not proxy.seen(has("/set"))
+def test_a_client_asks_for_nothing_but_its_calls(db, proxy):
+    db("set", key="k", value="1", exists=False)
+    db("cache.set", key="k", value="1", evict=True)
+    db.open("queue", name="jobs", keep_runs=60)("queue.push", value="x", headers={"a": "b"})
+    calls = [request.call for request in proxy.requests if request.call != "/readyz"]
+    assert calls == ["/set", "/cache/set", "/queue/new", "/queue/push"]
 
 
 def test_a_call_goes_to_the_node_that_has_it(connect, api, proxy):
     expect(api.set("k", "1"), 200)
     old = {0, 1, 2}
-    lacking = reply(refusal(404, "NOT_FOUND", "no such path"))
+    lacking = reply(answer(404, error_type="NOT_FOUND", message="no", reason="path"))
     proxy.always(lambda request: request.node in old, lacking)
     connect().fails("get_many", "NoSuchCall", keys=["k"])
     assert [request.node for request in proxy.seen()] == [0, 1, 2]
@@ -272,23 +140,3 @@ def test_a_call_goes_to_the_node_that_has_it(connect, api, proxy):
     old = {0}
     assert connect()("get_many", keys=["k"])[0]["value"] == "1"
     assert connect()("delete_prefix", prefix="k") == 1
-
-
-@pytest.mark.expiry
-def test_a_range_comes_from_a_node_that_knows_ranges(connect, db, api, proxy):
-    def to_mixed_cluster(request):
-        if request.node not in old:
-            return request
-        for name in ("from", "to", "reverse", "details"):
-            request = without_parameter(request, name)
-        return without_header(request, "prefer")
-
-    expect(api.batchset([(key, "x") for key in "abc"]), 200)
-    proxy.change_request, proxy.change_answer = to_mixed_cluster, answer_of_0_3
-    old = {0, 1, 2}
-    assert len(db("list", prefix="")) == 3
-    connect(timeout=1).fails("list", "UpgradePending", "Unavailable", prefix="", reverse=True)
-
-    old = {0, 1}
-    for options, keys in (({"reverse": True}, "cba"), ({"start": "b"}, "bc"), ({"end": "b"}, "a")):
-        assert [entry["key"] for entry in connect()("list", prefix="", **options)] == list(keys)

@@ -13,7 +13,7 @@ from harness.wait import until
 from . import reading
 from .conftest import run_three
 from .driver import PATIENCE, Failed
-from .proxy import at_level, has, is_write, reply
+from .proxy import has, reply
 from .test_job_features import queue_of
 from .test_jobs import EFFECT, LEASE, wait_empty
 from .test_schedules import wait_logged
@@ -54,19 +54,6 @@ def test_follow_ups_pass_where_a_producer_is_refused(db, api, three):
     assert queue_of(db, name="of-a-consumer", dead="dead")("queue.pop") is None
     db.open("queue", name="alone").fails("queue.push", "QuotaExceeded", value="x")
     db.fails("publish", "QuotaExceeded", topic="t", data=1)
-
-
-def test_below_level_5_follow_ups_are_ordinary_writes(db, proxy):
-    proxy.change_answer = at_level(4)
-    write_follow_ups(db)
-    jobs = queue_of(db)
-    assert jobs("queue.pop") is None
-    assert not any(b"follow_up" in request.body for request in proxy.seen(is_write))
-
-    proxy.change_answer = lambda request, answer: answer  # the upgrade is done
-    for _ in range(2):
-        jobs("queue.push", value="x", follow_up=True)
-    assert proxy.seen(is_write)[-1].json["follow_up"]
 
 
 def drain(db, api, small, growth):

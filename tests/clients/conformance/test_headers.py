@@ -5,7 +5,7 @@ import pytest
 from harness.wait import until
 
 from .driver import NAMES, PATIENCE
-from .proxy import at_level, is_write
+from .proxy import is_write
 from .test_job_features import pairs, queue_of
 
 ODD = {"tenant": "é😀", "Tenant": '"\\\0\n', "__proto__": "", "value": "1"}
@@ -63,12 +63,3 @@ def test_headers_beyond_their_limits_are_an_error_at_once(db, proxy, headers):
     for call in *writes(db, jobs, headers=headers), never:
         assert "headers must" in call.error().message
     assert not proxy.seen(is_write)
-
-
-def test_below_level_8_headers_reach_no_node(connect, proxy):
-    proxy.change_answer = at_level(7)
-    db = connect(timeout=5)
-    jobs = db.open("queue", name="jobs")
-    assert all("0.9.0" in call.error().message for call in writes(db, jobs, headers=ODD))
-    assert not proxy.seen(is_write)
-    assert all(call.result() for call in writes(db, jobs, headers={}))

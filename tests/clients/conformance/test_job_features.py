@@ -5,12 +5,13 @@ import threading
 
 import pytest
 
+from fake_server import refusal
 from harness.client import expect
 from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE
-from .proxy import at_level, drop_answer, has, is_stream, is_write, relay, without_parameter
+from .proxy import drop_answer, has, is_stream, relay, reply
 from .test_jobs import EFFECT, wait_empty
 
 
@@ -23,11 +24,10 @@ def pairs(everyone):
     return zip(everyone, everyone[1:] + everyone[:1], strict=True)
 
 
-def test_a_higher_priority_comes_first_and_a_name_is_queued_once(db, proxy):
+def test_a_higher_priority_comes_first_and_a_name_is_queued_once(db):
     jobs = queue_of(db)
     jobs("queue.push", value="low", priority=-9)
     jobs("queue.push", value="plain", priority=0)
-    assert "priority" not in proxy.seen(has("/queue/push"))[-1].json
     named = jobs("queue.push", value="named", unique="é", delay=600)
     again = {"op": "push", "queue": jobs, "value": "other", "unique": "é", "priority": 9}
     assert db("tx", calls=[again])["ids"] == [named]
@@ -74,7 +74,8 @@ def test_a_job_fails_for_good_and_whoever_waits_learns_why(db, api, proxy):
     assert (reading.items(api, "dead"), reading.counter(api, "effects")) == ((1, 0, 0), 0)
 
 
-def test_without_a_dead_queue_only_the_attempt_fails(db, api):
+def test_a_fail_that_is_refused_fails_only_the_attempt(db, api, proxy):
+    proxy.always(lambda request: b'"dead":true' in request.body, reply(refusal(409, "CONFLICT")))
     jobs = queue_of(db)
     jobs("queue.push", value="x")
     by_hand = jobs.open("queue.pop")
@@ -104,19 +105,18 @@ def test_results_cross_languages(everyone, api, proxy):
     assert reading.counter(api, "effects") == 3 * len(everyone)
 
 
-def test_a_wait_for_a_result_watches_only_at_an_older_node(db, proxy):
+def test_a_wait_for_a_result_polls_without_spinning(db, proxy):
+    def is_poll(request):
+        return request.has("/cache/get") and "wait=" in request.target
+
     jobs = queue_of(db, results=600)
-
-    def wait_until_sent(kind, count):
-        waiting = jobs.start("queue.result", id=jobs("queue.push", value="x"), wait=600)
-        proxy.wait_for(kind, count)
-        jobs.open("queue.pop")("job.ack", result="done")
-        assert waiting.result() == {"value": "done"}
-
-    wait_until_sent(lambda request: request.has("/cache/get") and "wait=" in request.target, 2)
-    assert not proxy.seen(is_stream)
-    proxy.change_request = lambda request: without_parameter(request, "wait")
-    wait_until_sent(is_stream, 1)
+    proxy.on(is_poll, reply(refusal(404, "NOT_FOUND")))  # as from a node that stops
+    waiting = jobs.start("queue.result", id=jobs("queue.push", value="x"), wait=600)
+    proxy.wait_for(is_poll, 2)
+    jobs.open("queue.pop")("job.ack", result="done")
+    assert waiting.result() == {"value": "done"}
+    first, second, *_ = proxy.seen(is_poll)
+    assert second.at - first.at > 0.5 and not proxy.seen(is_stream)
 
 
 def test_a_job_is_open_or_done_or_unknown(db, proxy):
@@ -244,30 +244,3 @@ def test_each_group_gets_the_events_of_all_languages_while_it_is_away(everyone, 
         work.stop()
     queue_of(everyone[0], name="group0", topics=[])("queue.pop")
     assert not everyone[0]("queues", prefix="group0")[0].get("topics")
-
-
-def test_below_level_4_no_option_reaches_a_node_that_would_ignore_it(connect, proxy):
-    proxy.change_answer = at_level(3)
-    db = connect(timeout=5)
-    jobs = queue_of(db, dead="dead", results=600)
-    ids = [jobs("queue.push", value="x", priority=0) for _ in range(2)]
-    done, held = jobs.open("queue.pop"), jobs.open("queue.pop")
-    done("job.ack", result="results need no level")
-    assert jobs("queue.result", id=ids[0]) == {"value": "results need no level"}
-
-    writes = len(proxy.seen(is_write))
-    for call in [
-        jobs.start("queue.push", value="x", priority=1),
-        jobs.start("queue.push", value="x", unique="x"),
-        db.start("tx", calls=[{"op": "push", "queue": jobs, "value": "x", "priority": -1}]),
-        db.start("tx", calls=[{"op": "move", "queue": jobs, "to": "jobs", "ids": ids}]),
-        db.start("tx", calls=[{"op": "now", "queue": jobs, "ids": ids}]),
-        jobs.start("queue.now", ids=ids),
-        queue_of(db, name="group", topics=["t"]).start("queue.push", value="x"),
-        held.start("job.fail", error="why"),
-    ]:
-        call.error("UpgradePending", "Unavailable")
-    assert not [one for one in proxy.seen(is_write)[writes:] if one.call != "/queue/extend"]
-
-    proxy.change_answer = lambda request, answer: answer  # the upgrade is done
-    assert jobs("queue.now", ids=ids) == 1

@@ -253,11 +253,7 @@ def test_a_worker_that_ends_finishes_its_jobs_and_gives_back_the_rest(db, api, p
 
 @pytest.mark.timing
 @pytest.mark.gate
-@pytest.mark.parametrize("is_upgrading", [False, True])
-def test_a_worker_that_stops_gives_back_a_job_that_was_on_its_way(db, api, proxy, is_upgrading):
-    """Below level 3 the attempt counts, but the job must not wait for the end of its lease."""
-    if is_upgrading:
-        proxy.always(lambda sent: b'"counts"' in sent.body, reply(refusal(503, "UPGRADE_PENDING")))
+def test_a_worker_that_stops_gives_back_a_job_that_was_on_its_way(db, api, proxy):
     jobs = fill(db, ["x"], lease=600)
     stopping = threading.Event()
 
@@ -278,7 +274,7 @@ def test_a_worker_that_stops_gives_back_a_job_that_was_on_its_way(db, api, proxy
     ready, leased, _ = reading.items(api, "jobs")
     timing.expect_below(leased, 1, "jobs that a stopped worker has kept")
     if ready:
-        assert api.pop("jobs").json["attempt"] == (2 if is_upgrading else 1)
+        assert api.pop("jobs").json["attempt"] == 1
 
 
 @pytest.mark.timing

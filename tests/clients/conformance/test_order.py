@@ -14,15 +14,12 @@ from harness.wait import until
 from . import reading
 from .driver import NAMES, PATIENCE
 from .proxy import (
-    at_level,
     delay,
     drop_answer,
     has,
     hold,
-    is_write,
     replace_answer,
     reply,
-    without_header,
 )
 from .test_firewalls import SCRIPT, has_script
 from .test_job_features import queue_of
@@ -79,28 +76,6 @@ def test_the_settings_stay_until_they_are_removed(db):
     assert queue_of(db)("queue.pop") and not queue_of(db)("queue.pop")
     assert stored_after(order_by_topic=False) == (1, False)
     assert stored_after(max_leased=0) == (0, False)
-
-
-@pytest.mark.expiry
-def test_below_level_6_no_option_reaches_a_node_that_would_ignore_it(connect, proxy):
-    proxy.change_answer = at_level(5)
-    db = connect(timeout=1)
-    jobs = db.open("queue", name="jobs")
-    push = {"value": "x", "order_key": "k", "priority": 1}
-    for call in [
-        jobs.start("queue.push", **push),
-        db.start("tx", calls=[{"op": "push", "queue": jobs, **push}]),
-        queue_of(db, max_leased=1).start("queue.pop"),
-        queue_of(db, topics=["t"], order_by_topic=True).start("queue.create"),
-    ]:
-        call.error("UpgradePending", "Unavailable")
-    assert not proxy.seen(is_write)
-
-    asked = len(proxy.seen(has("/healthz")))
-    waiting = connect().open("queue", name="jobs").start("queue.push", **push)
-    proxy.wait_for(has("/healthz"), asked + 2)
-    proxy.change_answer = lambda request, answer: answer  # the upgrade is done
-    assert waiting.result()
 
 
 def test_a_move_takes_blocked_jobs_along_and_warns_of_those_that_stay(db, driver):
@@ -263,13 +238,6 @@ def test_the_jobs_of_one_key_are_listed_with_their_states(db):
     assert db("queues", prefix="jobs")[0]["oldest_blocked"] > 0
 
 
-def test_only_a_strict_answer_lists_the_jobs_of_a_key(connect, proxy):
-    jobs = queue_of(connect(timeout=4))
-    jobs("queue.push", value="x", order_key="k")
-    proxy.change_request = lambda request: without_header(request, "prefer")
-    assert "unavailable" in jobs.fails("queue.items", order_key="k").kinds
-
-
 def test_the_bounds_of_a_queue_stay_until_they_are_removed(db):
     def bounds(**settings):
         db.open("queue", name="jobs", **settings)("queue.create")
@@ -281,16 +249,6 @@ def test_the_bounds_of_a_queue_stay_until_they_are_removed(db):
     jobs("queue.push", value="x")
     assert jobs.fails("queue.push", "QuotaExceeded", value="y").reason == "max_length"
     assert bounds(max_length=0) == (None, 600) and bounds(expire_after=0) == (None, None)
-
-
-def test_bounds_and_the_list_of_a_key_wait_for_level_7(connect, proxy):
-    proxy.change_answer = at_level(6)
-    db = connect(timeout=4)
-    calls = [db.open("queue", name="jobs").start("queue.items", order_key="k")]
-    for bound in "max_length", "expire_after":
-        calls.append(db.open("queue", name="jobs", **{bound: 60}).start("queue.push", value="x"))
-    assert all("0.8.0" in call.error().message for call in calls)
-    assert not proxy.seen(lambda request: request.call.startswith("/queue/"))
 
 
 def test_a_queue_counts_what_it_has_done(db, api):
@@ -323,7 +281,7 @@ def test_a_queue_counts_the_jobs_that_it_has_discarded(db):
     until(lambda: discarded() == 1, "the job expires", PATIENCE)
 
 
-def test_no_dead_removes_the_dead_letter_queue_from_level_8_on(db, connect, proxy):
+def test_no_dead_removes_the_dead_letter_queue(db):
     def settings(**given):
         db.open("queue", name="jobs", **given)("queue.create")
         (listed,) = db("queues", prefix="jobs")
@@ -331,6 +289,3 @@ def test_no_dead_removes_the_dead_letter_queue_from_level_8_on(db, connect, prox
 
     assert settings(dead="dead", max_attempts=3) == settings(no_dead=False) == ("dead", 3)
     assert settings(no_dead=True) == (None, None)
-    proxy.change_answer = at_level(7)
-    early = connect(timeout=4).open("queue", name="jobs", no_dead=True)
-    assert "0.9.0" in early.start("queue.create").error().message

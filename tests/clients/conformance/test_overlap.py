@@ -1,7 +1,6 @@
 """A worker pops its next job while the ack of the last one is in flight."""
 
 import asyncio
-import json
 import threading
 
 import pytest
@@ -12,7 +11,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE, also_green
-from .proxy import delay, has, hold, relay, reply, with_json
+from .proxy import delay, has, hold, relay, reply
 from .test_full import FULL
 from .test_jobs import EFFECT, fill, wait_empty
 
@@ -123,21 +122,6 @@ def test_no_pop_overtakes_a_transaction_that_changes_the_queue(db, proxy, change
     work = jobs.start("queue.work", concurrency=1)
     work.next().answer(calls=[{"op": change, **arguments[change]}])
     assert work.next().value == "c"
-
-
-def test_no_pop_overtakes_an_ack_where_giving_back_costs_an_attempt(db, proxy):
-    def at_level_2(request, answer):
-        answer.headers.pop("insi-level", None)
-        if request.call == "/healthz":
-            return with_json(answer, json.loads(answer.body) | {"level": 2})
-        return answer
-
-    proxy.change_answer = at_level_2
-    proxy.on(is_ack, delay(request_by=0.2))
-    work = fill(db, "ab").start("queue.work", concurrency=1)
-    work.next().answer()
-    assert work.next().value == "b"
-    assert proxy.seen(is_served_pop)[1].at >= proxy.wait_for(is_ack).at + 0.2
 
 
 @pytest.mark.parametrize("how", ["stop", "close"])

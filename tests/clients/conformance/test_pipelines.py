@@ -56,14 +56,6 @@ def connect(connect, name):
     return functools.partial(connect, merging=False) if name == "go" else connect
 
 
-@pytest.fixture
-def db(connect):
-    """A client that has seen the level, and so uses slots."""
-    db = connect()
-    db("set", key="k", value="1")
-    return db
-
-
 def adding(db):
     return lambda _: db.start("counter.add", key="n", amount="1")
 
@@ -314,13 +306,14 @@ def test_the_acks_of_a_worker_are_batched_and_survive_a_lost_answer(db, api, pro
 
 
 def test_reads_that_are_too_large_together_are_sent_alone(db, proxy):
+    db("set", key="k", value="1")
     proxy.always(lambda request: not request.is_alone, reply(TOO_LARGE))
     jam = Jam(proxy)
     entries = jam.results(jam.pile_up(lambda _: db.start("get", key="k")))
     assert {entry["value"] for entry in entries} == {"1"}
 
 
-@pytest.mark.parametrize("answer", [NO_PATH, Answer(403, b"a page")], ids=["0.4.0", "firewall"])
+@pytest.mark.parametrize("answer", [NO_PATH, Answer(403, b"a page")], ids=["hidden", "firewall"])
 def test_a_node_without_the_path_gets_calls_one_by_one(db, api, proxy, answer):
     proxy.on_pipeline(reply(answer), times=1000)
     jam = Jam(proxy)

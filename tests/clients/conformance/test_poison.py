@@ -6,14 +6,13 @@ import socket
 
 import pytest
 
-from fake_server import refusal
 from harness import timing
 from harness.client import expect
 from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE
-from .proxy import at_level, has, reply
+from .proxy import has, reply
 from .test_jobs import LEASE, fill, wait_empty
 from .test_refusals import page
 
@@ -138,30 +137,6 @@ def test_processes_with_one_label_have_different_names(db, proxy, token, name, g
     assert len({item["consumer"] for item in jobs("queue.items", state="leased")}) == 2
 
 
-def test_a_worker_continues_when_its_cluster_goes_back_to_0_7_0(db, api, proxy):
-    def is_refused_by_0_7_0(request) -> bool:
-        is_strict = "handling=strict" in request.headers.get("prefer", "")
-        return request.call == "/queue/pop" and is_strict and "consumer" in request.json
-
-    work = fill(db, "ab", lease=600).start("queue.work", concurrency=1)
-    job = work.next()
-    proxy.always(is_refused_by_0_7_0, reply(refusal(400, "BAD_REQUEST", "unknown field")))
-    job.answer()
-    assert work.next().value == "b"
-
-
-def test_a_worker_sends_its_name_from_the_raise_on(db, api, proxy):
-    proxy.change_answer = at_level(6)
-    work = fill(db, "abcd", lease=600).start("queue.work", concurrency=1)
-    job = work.next()
-    assert "consumer" not in proxy.wait_for(has("/queue/pop")).json
-    proxy.change_answer = at_level(7)
-    for _ in "bcd":
-        job.answer()
-        job = work.next()
-    assert "consumer" in api.all_items("jobs", state="leased")[0]
-
-
 @pytest.mark.parametrize("status", [404, 503])
 def test_a_worker_works_behind_a_proxy_that_passes_only_queues(connect, api, proxy, status):
     expect(api.queue_new("jobs"), 200)
@@ -169,12 +144,3 @@ def test_a_worker_works_behind_a_proxy_that_passes_only_queues(connect, api, pro
     proxy.always(lambda request: not request.call.startswith("/queue/"), reply(page(status)))
     jobs = connect(endpoints=proxy.urls[:1], timeout=4).open("queue", name="jobs")
     assert jobs.start("queue.work", concurrency=1).next().value == "x"
-
-
-@pytest.mark.parametrize("status", [403, 503])
-def test_the_first_pop_has_a_name_although_a_proxy_hides_the_level(connect, api, proxy, status):
-    expect(api.queue_new("jobs"), 200)
-    expect(api.push("jobs", "x"), 200)
-    proxy.always(lambda request: not request.call.startswith("/queue/"), reply(page(status)))
-    connect().open("queue", name="jobs").start("queue.work", concurrency=1).next()
-    assert "consumer" in api.all_items("jobs", state="leased")[0]

@@ -9,11 +9,9 @@ from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE, also_green
-from .proxy import at_level, has, is_write
 from .test_jobs import fill
 
 LIMIT = {"rate_limit": 2, "rate_per": 600}
-TOO_OLD = "UpgradePending", "Unavailable"
 
 
 def names(argument, error):
@@ -93,27 +91,3 @@ def test_a_wrong_limit_is_named_and_creates_nothing(db, api, argument, limit, pe
 def test_a_wrong_pause_is_named(db):
     for duration in -1, 32 * 86400:
         assert names("pause_for", fill(db, "a").fails("queue.pause_for", duration=duration))
-
-
-def test_nothing_runs_without_the_limit_below_level_10(connect, api, proxy, driver):
-    expect(api.queue_new("jobs"), 200)
-    expect(api.push("jobs", "old"), 200)
-    proxy.change_answer = at_level(9)
-    db = connect(timeout=4)
-    jobs = db.open("queue", name="jobs", **LIMIT)
-    work = jobs.start("queue.work", concurrency=1)
-    for call in (
-        jobs.start("queue.create"),
-        jobs.start("queue.push", value="x"),
-        jobs.start("queue.pop"),
-        jobs.start("queue.pause_for", duration=1),
-        db.start("tx", calls=[{"op": "push", "queue": jobs, "value": "x"}]),
-    ):
-        assert "1.0.0 on all nodes" in call.error(*TOO_OLD).message
-    until(lambda: "1.0.0 on all nodes" in driver.log(), "the worker says why", PATIENCE, 0.02)
-    assert not proxy.seen(is_write)
-
-    proxy.change_answer = at_level(10)
-    assert work.next().value == "old"
-    assert all("strict" in sent.headers["prefer"] for sent in proxy.seen(has("/queue/new")))
-    assert LIMIT.items() <= api.get_path("/queue/list", prefix="jobs").data[0].items()

@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from fake_server import NO_LEADER, Answer, ClosedPort, refusal
+from fake_server import NO_LEADER, Answer, ClosedPort, answer, refusal
 from harness.client import expect
 from harness.wait import until
 
@@ -39,7 +39,7 @@ def test_a_client_leaves_an_endpoint_that_refuses_it(connect, proxy, api, kind):
     assert db("get", key="k") is None
     assert [request.node for request in proxy.seen(has("/get"))] == [2]
 
-    connect()("set", key="k", value="1", exists=False)  # it asks for the level first
+    connect()("set", key="k", value="1", exists=False)
     assert connect().open("mirror", prefix="")("mirror.read") == {"k": "1"}
 
 
@@ -132,7 +132,7 @@ FATAL = {
     "AuthenticationFailed": [WRONG_TOKEN] * 3,
     "Forbidden": [refusal(403, "FORBIDDEN")],
     "BadRequest": [refusal(400, "BAD_REQUEST")],
-    "NoSuchCall": [refusal(404, "NOT_FOUND", "no such path")],
+    "NoSuchCall": [answer(404, error_type="NOT_FOUND", reason="path")],
 }
 
 

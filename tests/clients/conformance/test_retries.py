@@ -251,7 +251,7 @@ def test_every_other_error_has_its_type_and_is_not_repeated(db, proxy):
         (int(status), error_type)
         for status, types in rows
         for error_type in types.split(", ")
-        if status not in ("401", "429", "503")
+        if status not in ("401", "422", "429", "503")  # test_slots.py has KEY_REUSED
     ]
     assert len(errors) > 20
     for number, (status, error_type) in enumerate(errors, 1):

@@ -5,9 +5,7 @@ import pytest
 from harness.client import expect
 
 from .driver import PATIENCE
-from .proxy import at_level, has, is_write
-from .test_jobs import fill
-from .test_rate_limits import TOO_OLD, names
+from .test_rate_limits import names
 
 WEEK = 7 * 86400
 
@@ -64,7 +62,7 @@ def test_the_list_continues_over_pages(db, api):
     for half in range(501), range(501, 1002):
         calls = [{"call": "/queue/push", "key": "jobs", "value": str(number)} for number in half]
         expect(api.post("/transaction", {"do": calls}), 200)
-        expect(api.pop("jobs", count=len(calls)), 200)
+        expect(api.pop("jobs", count=len(calls), lease=0), 200)
     assert [int(run["value"]) for run in jobs("queue.runs")] == [*range(1002)][::-1]
 
 
@@ -87,24 +85,3 @@ def test_a_wrong_duration_is_named_and_creates_nothing(db, api, duration):
     assert jobs.ended.wait(PATIENCE)
     assert names("keep_runs", jobs.error() if "error" in jobs.reply else jobs.fails("queue.pop"))
     expect(api.queue_length("jobs"), 404)
-
-
-def test_nothing_runs_without_the_setting_below_level_11(connect, api, proxy):
-    proxy.change_answer = at_level(10)
-    db = connect(timeout=4)
-    jobs = db.open("queue", name="jobs", keep_runs=WEEK)
-    for call in (
-        jobs.start("queue.create"),
-        jobs.start("queue.push", value="x"),
-        jobs.start("queue.pop"),
-        jobs.start("queue.runs"),
-        jobs.start("queue.oldest_run"),
-        db.start("tx", calls=[{"op": "push", "queue": jobs, "value": "x"}]),
-    ):
-        assert "1.1.0 on all nodes" in call.error(*TOO_OLD).message
-    assert not proxy.seen(is_write)
-
-    proxy.change_answer = at_level(11)
-    fill(connect(), "x", keep_runs=WEEK)
-    assert all("strict" in sent.headers["prefer"] for sent in proxy.seen(has("/queue/new")))
-    assert api.get_path("/queue/list", prefix="jobs").data[0]["keep_runs"] == WEEK

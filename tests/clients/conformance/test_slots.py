@@ -1,4 +1,4 @@
-"""Slots, and what else a library sends only from level 4 on."""
+"""Slots, and cache entries that may be evicted."""
 
 import asyncio
 import contextlib
@@ -13,7 +13,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import FORKING, NAMES, PATIENCE
-from .proxy import Broken, at_level, drop_answer, has, hold, is_write, reply
+from .proxy import Broken, drop_answer, has, hold, is_write, reply
 from .test_refusals import page
 
 is_add = has("/atomic/add")
@@ -21,10 +21,6 @@ is_add = has("/atomic/add")
 
 def add(db):
     return db("counter.add", key="n", amount="1")
-
-
-def learn_level(db):
-    db("set", key="k", value="1")
 
 
 def slot_of(request):
@@ -53,7 +49,6 @@ def write_as_clone(api, proxy):
 
 
 def test_a_slot_carries_one_write_at_a_time_and_is_used_again(db, api, proxy):
-    learn_level(db)
     all_sent = threading.Event()
     proxy.always(is_add, hold(all_sent))
     adds = [db.start("counter.add", key="n", amount="1") for _ in range(3)]
@@ -70,7 +65,6 @@ def test_a_slot_carries_one_write_at_a_time_and_is_used_again(db, api, proxy):
 
 
 def test_late_and_repeated_copies_write_nothing(db, api, proxy):
-    learn_level(db)
     proxy.on(is_add, drop_answer)
     assert add(db) == "1"
     first, *retries = proxy.seen(is_add)
@@ -91,7 +85,6 @@ def test_late_and_repeated_copies_write_nothing(db, api, proxy):
 @pytest.mark.parametrize("name", FORKING)
 def test_the_child_of_a_fork_has_its_own_slots(get_driver, name, api, proxy, token):
     db = get_driver(name, is_own=True).connect(endpoints=proxy.urls, token=token)
-    learn_level(db)
     add(db)
     for _ in range(2):
         db("fork", key="n")
@@ -102,7 +95,6 @@ def test_the_child_of_a_fork_has_its_own_slots(get_driver, name, api, proxy, tok
 
 
 def test_a_client_leaves_a_slot_that_its_clone_has_used(db, api, proxy):
-    learn_level(db)
     add(db)
     shared = write_as_clone(api, proxy)
     assert add(db) == "3"
@@ -118,7 +110,6 @@ def test_a_write_that_a_clone_has_overtaken_has_an_unknown_outcome(db, api, prox
         await asyncio.to_thread(write_as_clone, api, proxy)
         raise Broken
 
-    learn_level(db)
     proxy.on(is_add, overtake)
     db.fails("counter.add", "OutcomeUnknown", key="n", amount="1")
     assert add(db) == "3"
@@ -133,70 +124,10 @@ def test_so_has_one_whose_success_a_proxy_has_replaced(db, api, proxy):
         await asyncio.to_thread(write_as_clone, api, proxy)
         await connection.respond(request, page(404))
 
-    learn_level(db)
     add(db)
     proxy.on(is_add, overtake)
     db.fails("counter.add", "OutcomeUnknown", key="n", amount="1")
     assert reading.counter(api, "n") == 3
-
-
-def test_a_retry_across_the_raise_of_the_level_keeps_to_its_key(db, api, proxy):
-    is_raised = threading.Event()
-
-    async def lose_answer_after_raise(connection, request):
-        await connection.forward(request)
-        await asyncio.to_thread(is_raised.wait, PATIENCE)
-        raise Broken
-
-    proxy.change_answer = at_level(3)
-    learn_level(db)
-    proxy.always(lambda sent: is_add(sent) and not is_raised.is_set(), lose_answer_after_raise)
-    early = db.start("counter.add", key="n", amount="1")
-    until(lambda: reading.counter(api, "n"), "the first attempt is applied", PATIENCE)
-    proxy.change_answer = lambda request, answer: answer
-    for _ in range(2):
-        learn_level(db)
-    is_raised.set()
-    assert early.result() == "1"
-    assert proxy.seen(has("/set"))[-1].slot
-    assert {one.slot for one in proxy.seen(is_add)} == {None}
-
-
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0"])
-def test_below_level_4_nothing_has_a_slot_or_a_mark(db, proxy, release):
-    def answer_of_release(request, answer):
-        if release == "0.4.0":
-            answer.headers.pop("insi-level", None)
-        return at_level(3)(request, answer)
-
-    proxy.change_answer = answer_of_release
-    for key in "abc":
-        db("cache.create", key=key, value="1", evict=True)
-        db("cache.set", key=key, value="2", evict=True)
-        db("tx", calls=[{"op": "cache_set", "key": key, "value": "3", "evict": True}])
-    assert not proxy.seen(lambda request: request.slot or b"evict" in request.body)
-    assert len(proxy.seen(has("/healthz"))) < 3
-
-    proxy.change_answer = lambda request, answer: answer  # the upgrade is done
-    learn_level(db)
-    db("cache.set", key="k", value="1", evict=True)
-    last = proxy.seen(is_write)[-1]
-    assert last.slot and last.json["evict"] is True
-
-
-def test_a_client_forgets_level_4_after_a_restore(db, proxy):
-    learn_level(db)
-    is_raised, is_append = threading.Event(), has("/append")
-    proxy.change_answer = at_level(3)
-    proxy.on(is_append, reply(refusal(503, "UPGRADE_PENDING")))
-    proxy.always(is_append, hold(is_raised))
-    refused = db.start("append", key="k", value="2")
-    proxy.wait_for(is_append, 2)
-    add(db)
-    is_raised.set()
-    refused.result()
-    assert not proxy.seen(is_add)[-1].slot
-    assert len({slot_of(one) for one in proxy.seen(is_append)}) == 1  # its call keeps to its slot
 
 
 def test_a_client_writes_on_beyond_the_limit_of_idempotency_keys(

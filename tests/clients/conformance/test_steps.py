@@ -10,7 +10,7 @@ from harness.client import expect
 
 from . import reading
 from .driver import NAMES, also_green
-from .proxy import at_level, has, hold
+from .proxy import has, hold
 from .runs import (
     Player,
     find,
@@ -173,18 +173,6 @@ def test_a_dead_letter_keeps_its_steps_and_gets_signals(db, api):
     db.open("queue", name="dead")("queue.retry")
     run = player.next()
     assert (run.passes(step("a")), run.passes(wait("go"))) == (1, 2)
-
-
-@pytest.mark.long
-def test_below_level_12_no_step_runs(connect, api, proxy):
-    proxy.change_answer = at_level(11)
-    jobs, job = begin(connect(timeout=4))
-    run = Player(jobs).next()
-    sending = jobs.start("queue.signal", id=job, name="go", data=1)
-    assert "1.2.0" in run.refuses(step("a"))
-    sending.error("UpgradePending", "Unavailable")
-    run.end()
-    assert "journal" not in wait_dead(api, job)
 
 
 # ---- signals
@@ -476,19 +464,6 @@ def test_a_result_that_cannot_be_stored_makes_a_dead_letter_at_once(db, api, ans
     assert "report" in wait_dead(api, job)["error"]
     player.stop()
     assert reading.counter(api, "effects") == 0
-
-
-def test_without_a_dead_letter_queue_such_a_step_runs_again(db):
-    jobs = queue_of(db)
-    jobs("queue.push", value="x")
-    player = Player(jobs)
-    for attempt in (1, 2):
-        run = player.next()
-        assert run.attempt == attempt
-        run.begin("report")[0].answer(unstorable=True)
-        assert run.outcome().error
-        run.reraise()
-    player.next().step("report")
 
 
 def test_a_sleep_that_does_not_fit_the_journal_makes_a_dead_letter(db, api):

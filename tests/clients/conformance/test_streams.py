@@ -121,7 +121,6 @@ def test_the_cursor_is_the_last_id_of_a_whole_frame(scripted):
 
 
 def test_a_stream_is_utf_8_whose_lines_end_only_at_newlines(scripted):
-    """Nodes of 0.3.0 name no charset, and do not escape U+2028."""
     whole = b"id: 0\n\n" + event("1", TEXT)
     inside = whole.index("é".encode()) + 1
     large = "x" * 1_000_000  # line readers have limits, such as 64 KiB

@@ -6,9 +6,9 @@ import pytest
 
 from harness.client import expect
 from harness.subscriber import Refused, Stream
+from harness.wait import until
 
-from .driver import Failed
-from .proxy import at_level, has
+from .driver import PATIENCE, Failed
 
 
 def is_refused(client, op, only, **arguments):
@@ -35,30 +35,31 @@ def test_a_token_has_its_restrictions_subject_and_limits(db, three):
 def test_what_has_come_out_empty_signs_nothing(db):
     for name, empty in ("prefix", ""), ("topics", []), ("subject", ""):
         for nothing in (empty, None):
-            assert is_refused(db, "sign_token", {"rights": ["subscribe"], name: nothing})
+            assert is_refused(db, "sign_token", {"all": True, name: nothing})
     for nothing in ([], None):
-        assert is_refused(db, "sign_token", {"prefix": "a/", "rights": nothing})
+        assert is_refused(db, "sign_token", {"all": True, "rights": nothing})
     for nothing in (0, None):
-        assert is_refused(db, "sign_token", {"prefix": "a/", "limits": {"subscribers": nothing}})
+        assert is_refused(db, "sign_token", {"all": True, "limits": {"subscribers": nothing}})
 
 
-def test_a_subject_and_limits_are_no_restriction(db):
-    assert is_refused(db, "sign_token", {"subject": "ada"})
-    assert is_refused(db, "sign_token", {"limits": {"subscribers": 1}})
-
-
-def test_a_subject_waits_for_its_level(connect, proxy):
-    proxy.change_answer = at_level(7)
-    db = connect(timeout=4)
-    call = db.start("sign_token", only={"prefix": "a/", "subject": "ada"})
-    assert "release 0.9.0" in str(call.error("UpgradePending", "Unavailable"))
-    assert not proxy.seen(has("/token"))
+def test_a_token_gets_what_its_request_leaves_out_only_with_all(db, connect):
+    for only in {}, {"subject": "ada"}, {"prefix": "a/"}, {"rights": ["read"]}:
+        assert is_refused(db, "sign_token", only)
+    visitor = connect(token=db("sign_token", only={"prefix": "a/", "all": True}))
+    visitor("set", key="a/1", value="x")
+    visitor.fails("get", "Forbidden", key="b")
 
 
 def test_a_key_of_an_existing_scope_keeps_its_restrictions(connect, three):
     root = connect(token=three.settings.root_token())
     scope = root("admin.create_key", name="first")["id"]
-    for empty in ({"prefix": ""}, {"prefix": None}, {"rights": []}, {"rights": None}):
+    for empty in (
+        {"prefix": ""},
+        {"prefix": None},
+        {"rights": []},
+        {"rights": None},
+        {"expires_in": None},
+    ):
         only = {"rights": ["read"], "prefix": "a/"} | empty
         assert is_refused(root, "admin.add_key", only, name="k", scope=scope)
     added = root("admin.add_key", name="k", scope=scope, only={"prefix": "a/"})
@@ -67,9 +68,13 @@ def test_a_key_of_an_existing_scope_keeps_its_restrictions(connect, three):
     reader.fails("get", "Forbidden", key="b")
 
 
-def test_a_key_may_be_given_no_lifetime(connect, three, name):
-    if name == "go":
-        pytest.skip("its CreateKey takes a lifetime of 0 for none")
+def test_a_key_takes_its_data_along_only_on_request(connect, three, name):
     root = connect(token=three.settings.root_token())
-    scope = root("admin.create_key", name="first")["id"]
-    assert root("admin.add_key", name="k", scope=scope, only={"expires_in": None})["key"]
+    key = root("admin.create_key", name="leaked")
+    tenant = connect(token=key["key"])
+    tenant("set", key="k", value="x")
+    if name != "go":  # it has only DeleteScope
+        assert "revoke" in root.fails("admin.delete_key", "Type", "Value", id=key["id"]).message
+        assert tenant("get", key="k")
+    root("admin.delete_key", id=key["id"], data=True)
+    until(lambda: key["id"] not in root("admin.list_keys"), "the key is deleted", PATIENCE)

@@ -16,14 +16,11 @@ from .driver import NAMES, PATIENCE
 from .proxy import (
     Connection,
     Request,
-    at_level,
     drop_answer,
     has,
     is_probe,
     replace_answer,
     reply,
-    reset,
-    swallow,
 )
 from .runs import Player, sleep, step
 from .test_headers import FULL, writes
@@ -198,27 +195,6 @@ def test_the_callers_headers_win_and_context_that_does_not_fit_is_left_out(db, d
     assert headers_of(api) == [{}] * 3
 
 
-@pytest.mark.extra
-def test_libraries_that_are_upgraded_first_stop_no_producer(db, driver, proxy, api):
-    proxy.change_answer = at_level(7)
-    jobs = queue_of(db, topics=["t"])
-    jobs("queue.create")
-    assert all(call.result() for call in writes(db, jobs))
-    assert not proxy.seen(lambda request: b"headers" in request.body)
-    assert len(spans(driver, "push jobs")) == len(spans(driver, "publish t")) == 2
-
-    proxy.change_answer = lambda request, answer: answer  # the upgrade is done
-    db("set", key="k", value="its response shows the level")
-    assert all(call.result() for call in writes(db, jobs))
-    assert ["traceparent" in headers for headers in headers_of(api)] == [False] * 4 + [True] * 4
-
-    # The cluster was restored to 0.8.0, which refuses the field.
-    proxy.always(lambda request: b"headers" in request.body, reply(refusal(400, "BAD_REQUEST")))
-    assert all(call.result() for call in writes(db, jobs))
-    assert all(call.error("BadRequest") for call in writes(db, jobs, headers={"own": "1"}))
-    assert headers_of(api)[8:] == [{}] * 4
-
-
 def test_a_write_is_repeated_without_its_context_only_if_it_has_not_happened(db, proxy, api):
     jobs = queue_of(db, topics=["t"])
     jobs("queue.create")
@@ -275,20 +251,6 @@ def test_a_traced_write_reports_a_refusal_that_the_cluster_remembers(db, api):
     calls = [{"op": "publish", "topic": "t", "data": 1}]
     calls += [{"op": "append", "key": "log", "value": "x" * half}]
     assert db.fails("tx", "ValueTooLarge", calls=calls).call == 1
-
-
-@pytest.mark.extra
-def test_a_proxy_that_hides_the_level_fails_no_traced_write(connect, proxy, api):
-    for fault in swallow, reset, reply(page(503)), reply(page(403)):
-        rule = proxy.always(lambda request: request.call in ("/healthz", "/limits"), fault)
-        db = connect(tracing="link")
-        jobs = db.open("queue", name="jobs")
-        calls = [{"op": "publish", "topic": "t", "data": 1}] * 50  # they share one question
-        for call in [*writes(db, jobs), connect(tracing="link").start("tx", calls=calls)]:
-            assert call.result()
-        jobs("queue.push", value="the responses have shown the level")
-        assert "traceparent" in headers_of(api)[-1]
-        rule.times = 0
 
 
 @pytest.mark.extra

@@ -132,11 +132,10 @@ def test_a_failure_that_passes_makes_a_dead_letter_whose_retry_has_one_try(db, a
 
 
 def test_the_step_runs_again_unless_the_handler_has_continued(db, api):
-    """This queue has no dead letters."""
     jobs = queue_of(db)
     jobs("queue.push", value="x")
     player = Player(jobs)
-    for ending in ({"raise": True}, {"raise": True}, {"fail": "?"}, {"postpone": 0}, {}):
+    for ending in ({"fail": "?"}, {"postpone": 0}, {}):
         run = player.next()
         run.fail_for_good("book")
         run.end(calls=EFFECT, **ending)

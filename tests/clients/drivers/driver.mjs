@@ -48,7 +48,11 @@ const pushOptions = (a) => ({
   orderKey: a.order_key,
   ...followUp(a),
 });
-const beginOptions = (a) => ({ finalQueue: objects.get(a.then), sealAfter: a.seal_after });
+const beginOptions = (a) => ({
+  finalQueue: objects.get(a.then),
+  sealAfter: a.seal_after,
+  always: a.always,
+});
 const writeOptions = (a) => ({
   ...pick(a, "ttl", "evict", "exists", "index"),
   oldValue: a.old_value === undefined ? undefined : valueIn(a.old_value),
@@ -154,8 +158,6 @@ async function obey(job, answer) {
   for (const call of answer.unawaited ?? []) {
     void addCalls(objects.get(answer.client).tx().holds(job), [call]).commit();
   }
-  const failed = answer.fan_in && (await job.fanIn());
-  if (failed) job.tx.append(answer.fan_in, `${failed.map((part) => part.text).join()};`);
   if (answer.ack) await job.ack();
   if (answer.postpone !== undefined) await job.postpone(answer.postpone);
   if (answer.dead !== undefined) await job.fail(answer.dead);
@@ -172,7 +174,7 @@ const TX_CALLS = {
   delete: (tx, a) => tx.delete(a.key, writeOptions(a)),
   append: (tx, a) => tx.append(a.key, valueIn(a.value)),
   publish: (tx, a) => tx.publish(a.topic, eventIn(a), { headers: a.headers, ...followUp(a) }),
-  add: (tx, a) => tx.add(a.key, BigInt(a.amount)),
+  add: (tx, a) => tx.add(a.key, BigInt(a.amount), { exact: a.exact }),
   take: (tx, a) => tx.take(a.key, BigInt(a.amount)),
   cache_set: (tx, a) => tx.cacheSet(a.key, valueIn(a.value), writeOptions(a)),
   cache_delete: (tx, a) => tx.cacheDelete(a.key, writeOptions(a)),
@@ -189,11 +191,6 @@ const TX_CALLS = {
   check: (tx, a) => tx.check(a.key, objects.get(a.entry)),
   holds: (tx, a) => tx.holds(objects.get(a.lock)),
   holds_job: (tx, a) => tx.holds(objects.get(a.job), { ordered: a.ordered }),
-  fan_out: (tx, a) =>
-    tx.fanOut(objects.get(a.queue), a.parts.map(valueIn), {
-      finalQueue: objects.get(a.then),
-      value: a.value,
-    }),
   batch_begin: (tx, a) => tx.batchBegin(objects.get(a.batch), beginOptions(a)),
   batch_push: (tx, a) =>
     tx.batchPush(objects.get(a.batch), objects.get(a.queue), valueIn(a.value), pushOptions(a)),
@@ -275,7 +272,7 @@ const OPERATIONS = {
     return {
       index,
       reads: of("get").map(entryOut),
-      ids: of("push", "batch_push", "fan_out"),
+      ids: of("push", "batch_push"),
       numbers,
     };
   },
@@ -285,6 +282,7 @@ const OPERATIONS = {
       id,
       db.queue(a.name, {
         ...pick(a, "lease", "dead", "topics", "results"),
+        removeTopics: a.remove_topics,
         maxAttempts: a.max_attempts,
         noDead: a.no_dead,
         maxLeased: a.max_leased,
@@ -362,7 +360,6 @@ const OPERATIONS = {
     if (a.result !== undefined) job.setResult(valueIn(a.result));
     await job.ack();
   },
-  "job.fan_in": async (job) => (await job.fanIn())?.map(entryOut),
   "job.postpone": (job, a) => job.postpone(a.delay),
   "job.fail": (job, a) => job.fail(a.error),
   "job.nack": (job, a) => job.nack(a),
@@ -433,7 +430,7 @@ const OPERATIONS = {
   "admin.add_key": (db, a) => db.admin.createKey(a.name, { scope: a.scope, ...only(a) }),
   "admin.list_keys": (db) => collect(db.admin.listKeys(), (key) => key.id),
   "admin.revoke_key": (db, a) => db.admin.revokeKey(a.id),
-  "admin.delete_key": (db, a) => db.admin.deleteKey(a.id),
+  "admin.delete_key": (db, a) => db.admin.deleteKey(a.id, { data: a.data }),
   "admin.set_limits": (db, a) => db.admin.setLimits(a.scope, { valueBytes: a.value_bytes }),
   "admin.cluster": (db) => db.admin.cluster(),
   "admin.backup": async (db, a) => pipeline(await db.admin.backup(), createWriteStream(a.file)),

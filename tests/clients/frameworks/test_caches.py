@@ -217,7 +217,10 @@ def test_a_key_cannot_be_added_while_its_deletion_is_pending(db, firewall):
 
 
 def test_a_deletion_that_the_token_has_no_right_to_is_given_up(db, firewall):
-    options = {"ignore_exceptions": True, "token": db.create_token(600, rights=["read"]).token}
+    options = {
+        "ignore_exceptions": True,
+        "token": db.create_token(600, rights=["read"], all=True).token,
+    }
     reader = insi.django.Cache("", {"OPTIONS": options})
     insi.django.Cache("", {}).set("k", 1)
     assert reader.get("k") == 1

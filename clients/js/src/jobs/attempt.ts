@@ -1,12 +1,11 @@
 // The state of one attempt at a job. `Job` is what a handler sees of it.
 
 import { describe } from "./describe.js";
-import { Conflict, InsiError, LeaseLost, UpgradePending } from "../errors.js";
+import { InsiError, LeaseLost } from "../errors.js";
 import type { Job } from "./job.js";
 import type { JournalEntry } from "./journal.js";
 import { Lease, type Terms } from "../lease.js";
 import { pickOptions, secondsOf } from "../options.js";
-import { markerOf } from "./parts.js";
 import { Refusals } from "./refusals.js";
 import { resultKey } from "./result.js";
 import { backoff, now, Scope, sleep, type Seconds } from "../time.js";
@@ -18,7 +17,7 @@ import { encode, type Value } from "../value.js";
 /** An item in the response of a pop. */
 export interface JobBody {
   id: string;
-  job?: string;
+  job: string;
   value: string;
   encoding?: string;
   attempt: number;
@@ -83,8 +82,7 @@ function onAbortSeen(signal: AbortSignal, note: () => void): void {
 }
 
 /** Names a job in a log line. */
-export const sourceOf = (job: Job) =>
-  `queue '${job.queue}', job ${job.id ?? job._attempt.id}, attempt ${job.attempt}`;
+export const sourceOf = (job: Job) => `queue '${job.queue}', job ${job.id}, attempt ${job.attempt}`;
 
 /** A job, from its pop until it is settled. */
 export class Attempt {
@@ -275,7 +273,6 @@ export class Attempt {
     const ttl = this.consumer.results;
     if (ttl === undefined) return undefined;
     try {
-      if (!this.job.id) throw new UpgradePending("a result needs release 0.4.0 on all nodes");
       const value = encode({ value: (this.result ?? "") as Value });
       return { call: "/cache/set", key: resultKey(this.queue, this.job.id), ...value, ttl };
     } catch (error) {
@@ -304,8 +301,7 @@ export class Attempt {
     this.#steps?.checkComplete();
     this.tx.seal();
     if (this.lease.commits) await this.lease.commits;
-    const hasMarker = !this.#isSettled && markerOf(this.job);
-    const isPlain = this.tx.size === 1 && this.consumer.results === undefined && !hasMarker;
+    const isPlain = this.tx.size === 1 && this.consumer.results === undefined;
     const share = options?.signal ? undefined : this.consumer.ack; // A signal ends all acks.
     const ack = () => {
       this.checkMayAck(); // The handler's time may end between two attempts.
@@ -352,52 +348,26 @@ export class Attempt {
 
   async postpone(delay: Seconds, options?: CallOptions): Promise<void> {
     const fields = () => ({ delay: secondsOf("postpone", delay), counts: false });
-    await (this.returning = this.#return(3, "postponing a job", fields, options));
+    await (this.returning = this.#return(fields, options));
   }
 
   async fail(error: unknown, options?: CallOptions): Promise<void> {
     this.noteFailure(error);
     const fields = { dead: true, error: error === undefined ? undefined : describe(error) };
-    this.returning = this.#return(4, "failing a job", () => fields, options).catch(
-      (cause: unknown) => {
-        if (!(cause instanceof Conflict)) throw cause;
-        // The job keeps this text in place of the handler's.
-        const { message, status, reason } = cause;
-        throw new Conflict(`${message}; the job has failed: ${fields.error ?? ""}`, {
-          status,
-          reason,
-        });
-      },
-    );
-    await this.returning;
+    await (this.returning = this.#return(() => fields, options));
   }
 
-  /** Returns a job that was not begun. The attempt counts only in a cluster before 0.4.0. */
+  /** Returns a job that was not begun. */
   async giveBack(): Promise<void> {
     this.settle();
     const request = post("/queue/nack", { key: this.queue, id: this.id, counts: false });
-    const mayRepeat = (error: unknown) => !(error instanceof UpgradePending);
-    try {
-      await this.retryRefusals(
-        () => this.#transport.send(request, { effect: "keyed", mayRepeat }),
-        true,
-      );
-    } catch (error) {
-      if (mayRepeat(error)) throw error;
-      await this.nack();
-    }
+    await this.retryRefusals(() => this.#transport.send(request, { effect: "keyed" }), true);
   }
 
   /** If the nack fails, the job stays open, so that a worker counts the attempt as failed. */
-  async #return(
-    level: 3 | 4,
-    what: string,
-    fields: () => object,
-    options?: CallOptions,
-  ): Promise<void> {
+  async #return(fields: () => object, options?: CallOptions): Promise<void> {
     this.#checkTime();
     this.#drop();
-    await this.#transport.needLevel(level, what, options);
     await this.lease.endRenewals();
     await this.#sendNack(fields(), options);
     this.settle();

@@ -6,12 +6,11 @@ import type { Item } from "./queue.js";
 import { now, Scope, sleep } from "../time.js";
 import { withQuery, type Transport } from "../net/transport.js";
 import { entryOf, fitsKey, type Entry, type EntryBody } from "../value.js";
-import { watch } from "../watch.js";
 
 /** The seconds between two checks. Nothing announces that a job has become a dead letter. */
 const PERIOD = 1;
 
-/** Each long poll or watch has a connection. Beyond this many, a wait has only its checks. */
+/** Each long poll has a connection. Beyond this many, a wait has only its checks. */
 const MANY_CONNECTIONS = 100;
 
 /** A job can escape one check by its ack, and one more if it was a dead letter that is retried. */
@@ -55,9 +54,7 @@ export async function waitForResult(
   if (entry || now() >= end) return entry;
 
   const scope = new Scope(transport.closed, signal);
-  let pause = new Scope(scope.signal);
   let isConnected = false;
-  let isWatching = false;
   try {
     while (!entry && now() < end) {
       if (!isConnected && connections < MANY_CONNECTIONS && fitsKey(key)) {
@@ -65,16 +62,10 @@ export async function waitForResult(
         connections++;
       }
       const [began, turn] = [now(), Math.min(PERIOD, end - now())];
-      if (isWatching || !isConnected) {
-        await sleep(turn, pause.signal);
-        pause.detach();
-        pause = new Scope(scope.signal);
-      } else {
-        entry = await pollKey(transport, key, turn, signal);
-        isWatching = !entry && now() - began < turn / 2; // A node before 0.6.0 does not wait.
-        if (isWatching) void watchKey(transport, key, scope.signal, () => pause.abort());
-      }
-      entry ??= await check();
+      if (isConnected) entry = await pollKey(transport, key, turn, signal);
+      if (entry) break;
+      await sleep(began + turn - now(), scope.signal); // A node that stops ends its polls early.
+      entry = await check();
     }
     return entry;
   } finally {
@@ -94,17 +85,6 @@ async function pollKey(transport: Transport, key: string, wait: number, signal?:
     )
     .catch(ifMissing);
   return reply && entryOf("cache", key, reply.body);
-}
-
-/** Calls `wake` when the cache entry exists, until the signal. */
-async function watchKey(transport: Transport, key: string, signal: AbortSignal, wake: () => void) {
-  try {
-    for await (const { changes } of watch(transport, key, { of: "cache", exact: true, signal })) {
-      if (changes.length > 0) wake();
-    }
-  } catch {
-    // The checks find the result without the watch, and report what is wrong with the cluster.
-  }
 }
 
 function ifNoQueue(error: unknown): undefined {

@@ -65,10 +65,7 @@ export class Run extends Payload<Value | undefined> {
   }
 }
 
-const NEEDS_RUNS = [11, "listing past runs"] as const;
-
 export async function* listRuns(transport: Transport, key: string, options?: RunsOptions) {
-  await transport.needLevel(...NEEDS_RUNS, options);
   const query = { key, job: options?.job };
   for await (const body of transport.pages<RunBody>("/queue/runs", query, options)) {
     yield new Run(body);
@@ -76,7 +73,6 @@ export async function* listRuns(transport: Transport, key: string, options?: Run
 }
 
 export async function oldestRun(transport: Transport, key: string, options?: CallOptions) {
-  await transport.needLevel(...NEEDS_RUNS, options);
   const query = { key, limit: 1 };
   return (await transport.read<{ oldest?: number }>("/queue/runs", query, options)).oldest;
 }

@@ -61,11 +61,6 @@ export class Exchange implements Sender {
     return now() >= this.flowsUntil && this.mayMove?.(this.node) === true;
   }
 
-  /** The cluster's level, if the response names it. It is 0 otherwise. */
-  get level(): number {
-    return Number(this.#response?.headers.get("insi-level")) || 0;
-  }
-
   get signal(): AbortSignal {
     this.#controller ??= new AbortController();
     if (this.#failure) this.#controller.abort(this.#failure.error);

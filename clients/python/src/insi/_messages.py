@@ -13,7 +13,6 @@ from ._values import Json
 type Write = Callable[[Session, str, Json], Coro[Json]]
 """Posts the other fields of a message to a path."""
 
-_LEVEL = 8
 _MAX_HEADERS = 32
 _MAX_NAME_BYTES = 128
 _MAX_BYTES = 8192
@@ -56,10 +55,6 @@ class Message:
     is_tentative: bool = False
     """Programs compete for this push, so one that gets Conflict has had nothing to do."""
 
-    async def wait_for_level(self, session: Session) -> None:
-        if self.headers:
-            await session.need_level(_LEVEL, f"a {self.operation} with headers")
-
     def start_span(self, session: Session) -> Span | None:
         tracer = session.tracer
         return tracer.start(self.operation, self.destination, self.headers) if tracer else None
@@ -78,11 +73,10 @@ class Message:
         merged = self.with_context(span) if span else None
 
         async def write(session: Session, path: str, body: Json) -> Json:
-            async def encode(has_context: bool) -> bytes:
+            def encode(has_context: bool) -> bytes:
                 headers = merged if has_context else self.headers
                 return dumps(body | {"headers": headers} if headers else body)
 
-            await self.wait_for_level(session)
             return (await post_with_context(session, path, encode, bool(merged))).json
 
         if not span:
@@ -98,11 +92,10 @@ class Message:
 
 
 async def post_with_context(
-    session: Session, path: str, encode: Callable[[bool], Coro[bytes]], is_traced: bool
+    session: Session, path: str, encode: Callable[[bool], bytes], is_traced: bool
 ) -> Reply:
-    """Posts `encode(True)` if the cluster takes a trace's context, and else `encode(False)`."""
-    has_context = is_traced and await session.surely_supports(_LEVEL)
-    request = write_request(path, await encode(has_context))
-    if has_context:
+    """Posts `encode(is_traced)`, and then `encode(False)` if the trace's context may be refused."""
+    request = write_request(path, encode(is_traced))
+    if is_traced:
         request.plain_body = lambda: encode(False)
     return await session.send(request)

@@ -17,7 +17,6 @@ from ._net.session import Reply, Session, backoff
 from ._values import Duration, Entry, Json, Kind, Value, decode, kind_name, read_entry, seconds
 
 _PING = 2
-_OLD_PING = 30  # nodes before 0.4.0 ignore `ping`, and have this default
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,9 +129,8 @@ class Stream[T](Closing):
     async def _receive(self) -> None:
         """Reads what arrives next, or connects again."""
         if reply := self._reply:
-            ping = float(reply.response.headers.get("Ping-Interval", _OLD_PING))
             try:
-                if chunk := await reply.response.read(2 * ping + 1):
+                if chunk := await reply.response.read(2 * _PING + 1):
                     self._parser.feed(chunk)
                     return
             except NetworkError:
@@ -235,8 +233,6 @@ async def subscribe(
         data, emitted_at = decode(frame, "data"), datetime.fromisoformat(frame["emitted_at"])
         return Event(frame["topic"], data, frame["index"], emitted_at, cursor)
 
-    if len(topics) > 1:
-        await session.need_level(7, "a subscription to several topics")
     stream = Stream(
         session, "/events/stream", {"topic": Repeated(topics), "rewind": "true"}, after, convert
     )

@@ -173,7 +173,6 @@ func soak(ctx context.Context, db *insi.Client, length time.Duration, parallel i
 
 // crowd returns the index of each key that it has set.
 func crowd(ctx context.Context, db *insi.Client, count int64, parallel int) map[string]uint64 {
-	must(db.Delete(ctx, "crowd")) // the response shows the cluster's level
 	var mu sync.Mutex
 	var begun atomic.Int64
 	indexes, jobs := map[string]uint64{}, db.Queue("crowd")

@@ -15,10 +15,7 @@ func (r request) batch(batch *insi.JobBatch, op string) (any, error) {
 	case "cancel":
 		return nil, batch.Cancel(r.ctx)
 	case "try_cancel":
-		cancelled, isKnown, err := batch.TryCancel(r.ctx)
-		if !isKnown {
-			return nil, err
-		}
+		cancelled, _, err := batch.TryCancel(r.ctx)
 		return cancelled, err
 	case "delete":
 		return nil, batch.Delete(r.ctx)
@@ -65,7 +62,7 @@ func (a arguments) parts(yield func([]byte) bool) {
 }
 
 func (a arguments) beginOptions() insi.BeginOptions {
-	return insi.BeginOptions{SealAfter: a.SealAfter.duration()}
+	return insi.BeginOptions{Always: a.Always, SealAfter: a.SealAfter.duration()}
 }
 
 func showProgress(p insi.BatchProgress) any {

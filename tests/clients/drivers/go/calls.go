@@ -84,16 +84,6 @@ func (r request) run(on int64, op string) (any, error) {
 			cause = errors.New(r.Error)
 		}
 		return nil, kept[*insi.Job](on).Nack(r.ctx, r.Delay.duration(), cause)
-	case op == "job.fan_in":
-		failed, done, err := kept[*insi.Job](on).FanIn(r.ctx)
-		if !done {
-			return nil, err
-		}
-		shown := []any{}
-		for _, part := range failed {
-			shown = append(shown, showEntry(part))
-		}
-		return shown, nil
 	case op == "job.id":
 		return known(kept[*insi.Job](on).ID), nil
 	case op == "job.extend":
@@ -220,11 +210,10 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			shown["max_length"], shown["expire_after"] = known(queue.MaxLength), known(queue.ExpireAfter.Seconds())
 			shown["rate_limit"], shown["rate_per"] = known(queue.RateLimit), known(queue.RatePer.Seconds())
 			shown["discarded"], shown["keep_runs"] = queue.Discarded, known(queue.KeepRuns.Seconds())
-			if queue.HasCounters {
-				shown["pushed"], shown["completed"], shown["failed"] = queue.Pushed, queue.Completed, queue.Failed
-				shown["run_seconds"], shown["timed_runs"] = queue.RunSeconds, queue.TimedRuns
-				shown["last_completed"], shown["waiting"] = known(queue.LastCompleted.Seconds()), queue.Waiting
-			}
+			shown["pushed"], shown["completed"], shown["failed"] = queue.Pushed, queue.Completed, queue.Failed
+			shown["run_seconds"], shown["timed_runs"] = queue.RunSeconds, queue.TimedRuns
+			shown["last_completed"], shown["waiting"] = known(queue.LastCompleted.Seconds()), queue.Waiting
+			shown["dead_is_default"] = queue.DeadIsDefault
 			shown["topics"] = append([]string{}, queue.Topics()...)
 			return shown
 		})
@@ -250,6 +239,9 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 		with := func(options ...insi.QueueOption) *insi.Queue {
 			if r.Topics != nil {
 				options = append(options, insi.WithTopics(*r.Topics...))
+			}
+			if r.RemoveTopics != nil {
+				options = append(options, insi.WithoutTopics(r.RemoveTopics...))
 			}
 			if r.MaxLeased != nil {
 				options = append(options, insi.WithMaxLeased(*r.MaxLeased))
@@ -509,8 +501,6 @@ func obey(ctx context.Context, job *insi.Job, answer message, err error) error {
 		if _, err := addCalls(tx, answer.Held).Commit(ctx); !answer.Ignore {
 			return err
 		}
-	case answer.FanIn != "":
-		return fanIn(ctx, job, answer.FanIn)
 	case answer.Ack:
 		return job.Ack(context.WithoutCancel(ctx))
 	case answer.Postpone != nil:
@@ -519,18 +509,6 @@ func obey(ctx context.Context, job *insi.Job, answer message, err error) error {
 		return job.Fail(ctx, errors.New(answer.Dead))
 	case answer.Value != nil:
 		job.SetResult(answer.Value)
-	}
-	return err
-}
-
-func fanIn(ctx context.Context, job *insi.Job, key string) error {
-	failed, done, err := job.FanIn(ctx)
-	if done {
-		var texts []string
-		for _, part := range failed {
-			texts = append(texts, part.Text())
-		}
-		job.Tx.Append(key, []byte(strings.Join(texts, ",")+";"))
 	}
 	return err
 }
@@ -564,7 +542,7 @@ func (r request) commit(db *insi.Client) (any, error) {
 			var read any
 			read, err = r.entry(result.Entry(i))
 			reads = append(reads, read)
-		case "push", "batch_push", "fan_out":
+		case "push", "batch_push":
 			var id string
 			id, err = result.JobID(i)
 			ids = append(ids, known(id))
@@ -595,7 +573,11 @@ func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
 		case "publish":
 			tx.PublishWith(c.Topic, c.eventData(), insi.PublishOptions{FollowUp: c.FollowUp, Headers: c.Headers})
 		case "add":
-			tx.Add(c.Key, c.Amount)
+			if c.Exact == nil || *c.Exact {
+				tx.Add(c.Key, c.Amount)
+			} else {
+				tx.AddOrZero(c.Key, c.Amount)
+			}
 		case "take":
 			tx.Take(c.Key, c.Amount)
 		case "cache_set":
@@ -636,8 +618,6 @@ func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
 			} else {
 				tx.HoldsJobUnordered(job)
 			}
-		case "fan_out":
-			tx.FanOut(kept[queue](c.Queue).Queue, slices.Collect(c.parts), kept[queue](c.Then).Queue, c.Value)
 		case "ack":
 			tx.Ack(kept[*insi.Job](c.Job))
 		case "call":
@@ -669,7 +649,7 @@ func (r request) subscribe(db *insi.Client) error {
 }
 
 func (r request) watch(db *insi.Client) error {
-	for batch, err := range db.Watch(r.ctx, r.Prefix, insi.WatchOptions{Of: insi.Kind(r.Of), Exact: r.Exact}) {
+	for batch, err := range db.Watch(r.ctx, r.Prefix, insi.WatchOptions{Of: insi.Kind(r.Of), Exact: r.Exact != nil && *r.Exact}) {
 		if err != nil {
 			return err
 		}
@@ -741,6 +721,10 @@ func restrictions(only map[string]json.RawMessage) (all []insi.Restriction) {
 			all = append(all, insi.OnlyPrefix(decoded[string](raw)))
 		case "topics":
 			all = append(all, insi.OnlyTopics(decoded[[]string](raw)...))
+		case "all":
+			all = append(all, insi.AllOfKey())
+		case "expires_in":
+			all = append(all, insi.ExpiresIn(decoded[seconds](raw).duration()))
 		case "subject":
 			all = append(all, insi.Subject(decoded[string](raw)))
 		case "limits":
@@ -765,17 +749,24 @@ func decoded[T any](raw json.RawMessage) (result T) {
 func (r request) admin(admin insi.Admin, op string) (any, error) {
 	switch op {
 	case "create_key":
-		key, err := admin.CreateKey(r.ctx, r.Name, insi.KeyOptions{Rights: r.Rights, Prefix: r.Prefix})
+		var only []insi.Restriction
+		if r.Rights != nil {
+			only = append(only, insi.OnlyRights(r.Rights...))
+		}
+		if r.Prefix != "" {
+			only = append(only, insi.OnlyPrefix(r.Prefix))
+		}
+		key, err := admin.CreateKey(r.ctx, r.Name, insi.KeyOptions{}, only...)
 		return object{"id": key.ID, "key": key.Key}, err
 	case "add_key":
-		key, err := admin.AddKey(r.ctx, r.Name, r.Scope, restrictions(r.Only)...)
+		key, err := admin.CreateKey(r.ctx, r.Name, insi.KeyOptions{Scope: r.Scope}, restrictions(r.Only)...)
 		return object{"id": key.ID, "key": key.Key}, err
 	case "list_keys":
 		return collect(admin.ListKeys(r.ctx), func(key insi.APIKey) any { return key.ID })
 	case "revoke_key":
 		return nil, admin.RevokeKey(r.ctx, r.ID)
 	case "delete_key":
-		return nil, admin.DeleteKey(r.ctx, r.ID)
+		return nil, admin.DeleteScope(r.ctx, r.ID)
 	case "set_limits":
 		return nil, admin.SetLimits(r.ctx, r.Scope, insi.Limits{"value_bytes": r.ValueBytes})
 	case "cluster":

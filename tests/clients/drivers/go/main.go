@@ -38,7 +38,6 @@ type message struct {
 	Held   []arguments
 	Client int64
 	Ignore bool
-	FanIn  string `json:"fan_in"`
 
 	Do                                []arguments
 	Raise, Settle, Unstorable, Cancel bool
@@ -52,54 +51,55 @@ type message struct {
 type arguments struct {
 	Op, Key, Prefix, Name, Topic, After, Of, Path, File, Owner, Dead, Token, CA, ID, Scope string
 
-	Start, End, To, State, Error, Unique, Cron, TZ string
-	Topics                                         *[]string
-	Priority                                       int
-	Now                                            int64
-	Results, Deadline, Duration                    seconds
-	Keys, IDs                                      []string
-	Reverse, Exact, All, Evict, Events, Blind      bool
-	Values, Exists, Ordered                        *bool
-	Index                                          *uint64
-	Offset, Length                                 int64
-	SHA256                                         value
-	Value, Old, Result                             value
-	Timeout, TTL, Lease, Delay, Per, Interval      seconds
-	Wait                                           *seconds
-	Parts                                          []value
-	Queue, Then, Job, Lock, Entry, Batch           int64
-	Limit, Concurrency, Tries                      int
-	Endpoints, Rights                              []string
-	Only                                           map[string]json.RawMessage
-	Data, Body                                     json.RawMessage
-	Base64                                         []byte
-	Calls, Do                                      []arguments
-	Amount                                         int64    `json:",string"`
-	OldValue                                       *value   `json:"old_value"`
-	RetryDelay                                     *seconds `json:"retry_delay"`
-	FollowUp                                       bool     `json:"follow_up"`
-	FollowLeader                                   *bool    `json:"follow_leader"`
-	Merging                                        *bool
-	OrderKey                                       string   `json:"order_key"`
-	OrderByTopic                                   *bool    `json:"order_by_topic"`
-	MaxLeased                                      *int     `json:"max_leased"`
-	MaxLength                                      *int     `json:"max_length"`
-	ExpireAfter                                    *seconds `json:"expire_after"`
-	KeepRuns                                       *seconds `json:"keep_runs"`
-	RateLimit                                      *int     `json:"rate_limit"`
-	RatePer                                        seconds  `json:"rate_per"`
-	SealAfter                                      seconds  `json:"seal_after"`
-	NoDead                                         bool     `json:"no_dead"`
-	Consumer, Tracing                              string
-	Headers                                        insi.Headers
-	Within                                         *within
-	MaxAttempts                                    int    `json:"max_attempts"`
-	ContentType                                    string `json:"content_type"`
-	ContentDisposition                             string `json:"content_disposition"`
-	CacheControl                                   string `json:"cache_control"`
-	IfIndex                                        uint64 `json:"if_index"`
-	IfAbsent                                       bool   `json:"if_absent"`
-	ValueBytes                                     int64  `json:"value_bytes"`
+	Start, End, To, State, Error, Unique, Cron, TZ    string
+	Topics                                            *[]string
+	Priority                                          int
+	Now                                               int64
+	Results, Deadline, Duration                       seconds
+	Keys, IDs                                         []string
+	Reverse, All, Evict, Events, Blind, Always, Stale bool
+	Values, Exists, Ordered, Exact                    *bool
+	Index                                             *uint64
+	Offset, Length                                    int64
+	SHA256                                            value
+	Value, Old, Result                                value
+	Timeout, TTL, Lease, Delay, Per, Interval         seconds
+	Wait                                              *seconds
+	Parts                                             []value
+	Queue, Then, Job, Lock, Entry, Batch              int64
+	Limit, Concurrency, Tries                         int
+	Endpoints, Rights                                 []string
+	Only                                              map[string]json.RawMessage
+	Data, Body                                        json.RawMessage
+	Base64                                            []byte
+	Calls, Do                                         []arguments
+	Amount                                            int64    `json:",string"`
+	OldValue                                          *value   `json:"old_value"`
+	RetryDelay                                        *seconds `json:"retry_delay"`
+	RemoveTopics                                      []string `json:"remove_topics"`
+	FollowUp                                          bool     `json:"follow_up"`
+	FollowLeader                                      *bool    `json:"follow_leader"`
+	Merging                                           *bool
+	OrderKey                                          string   `json:"order_key"`
+	OrderByTopic                                      *bool    `json:"order_by_topic"`
+	MaxLeased                                         *int     `json:"max_leased"`
+	MaxLength                                         *int     `json:"max_length"`
+	ExpireAfter                                       *seconds `json:"expire_after"`
+	KeepRuns                                          *seconds `json:"keep_runs"`
+	RateLimit                                         *int     `json:"rate_limit"`
+	RatePer                                           seconds  `json:"rate_per"`
+	SealAfter                                         seconds  `json:"seal_after"`
+	NoDead                                            bool     `json:"no_dead"`
+	Consumer, Tracing                                 string
+	Headers                                           insi.Headers
+	Within                                            *within
+	MaxAttempts                                       int    `json:"max_attempts"`
+	ContentType                                       string `json:"content_type"`
+	ContentDisposition                                string `json:"content_disposition"`
+	CacheControl                                      string `json:"cache_control"`
+	IfIndex                                           uint64 `json:"if_index"`
+	IfAbsent                                          bool   `json:"if_absent"`
+	ValueBytes                                        int64  `json:"value_bytes"`
 }
 
 type seconds float64

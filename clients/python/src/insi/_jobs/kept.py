@@ -61,7 +61,7 @@ class KeptRuns:
     """
 
     def __init__(self) -> None:
-        self._runs: dict[str | None, KeptRun] = {}  # by the id of the job
+        self._runs: dict[str, KeptRun] = {}  # by the id of the job
         self._lock = threading.Lock()
 
     def keep(self, attempt: Attempt, steps: dict[str, FinishedStep]) -> None:

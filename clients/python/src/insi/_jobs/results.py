@@ -5,9 +5,8 @@ import contextlib
 from .. import errors
 from .._background import OUTAGE
 from .._net.request import read_request
-from .._net.runtime import Mailbox, now
+from .._net.runtime import now
 from .._net.session import Session
-from .._streams import Batch, Stream, watcher
 from .._tx import read_settings
 from .._values import Entry, Json, Value, read_entry
 
@@ -24,48 +23,32 @@ async def wait_for_result(session: Session, queue: str, job: str, wait: float) -
     result = await _look(session, queue, job)
     if result is not None or now() >= deadline:
         return result
-    stored: Mailbox[Value] = session.runtime.mailbox()
-    key, connected, stream = result_key(queue, job), session.result_waits, None
+    key, connected, own = result_key(queue, job), session.result_waits, object()
     try:
         while result is None and (turn := min(deadline - now(), _LOOK_EVERY)) > 0:
             if len(connected) < _CONNECTIONS:
-                connected.add(stored)
-            if stream or stored not in connected:
-                result = await stored.get(turn)
-            else:
-                entry, needs_watch = await poll_cache(session, key, turn)
-                result = entry.value if entry else None
-                if needs_watch:
-                    stream = watcher(session, key, "cache", None, exact=True)
-                    session.runtime.spawn(_report(stream, stored))
-            if result is None:
-                result = await _look(session, queue, job)
+                connected.add(own)
+            if own not in connected:
+                await session.closed.wait(turn)
+            elif entry := await poll_cache(session, key, turn):
+                return entry.value
+            result = await _look(session, queue, job)
         return result
     finally:
-        connected.discard(stored)
-        if stream:
-            await stream.close()
+        connected.discard(own)
 
 
-async def poll_cache(session: Session, key: str, wait: float) -> tuple[Entry | None, bool]:
-    """A long poll. Also returns whether it failed early, as at a node before 0.6.0."""
+async def poll_cache(session: Session, key: str, wait: float) -> Entry | None:
+    """A long poll. It lasts for `wait` seconds even if it is refused, as beyond a limit."""
     request = read_request("/cache/get", {"key": key, "wait": f"{max(wait, 0.001):.3f}"})
-    request.wait, began = max(wait, 0), now()
+    request.wait, end = max(wait, 0), now() + wait
     try:
-        return read_entry(key, (await session.send(request)).json, "cache"), False
+        return read_entry(key, (await session.send(request)).json, "cache")
     except (errors.Closed, *OUTAGE):
         raise
     except errors.Error:
-        return None, now() - began < wait / 2
-
-
-async def _report(stream: Stream[Batch], stored: Mailbox[Value]) -> None:
-    with contextlib.suppress(errors.Error):  # the stream only saves time; _look reports errors
-        await stream._connect()
-        async for batch in stream:
-            for change in batch.changes:
-                if (value := getattr(change, "value", None)) is not None:
-                    stored.put(value)
+        await session.closed.wait(max(end - now(), 0))
+        return None
 
 
 async def _look(session: Session, queue: str, job: str) -> Value | None:

@@ -29,7 +29,6 @@ _MAY_BE_DUE_TO_CONTEXT = (
     errors.PayloadTooLarge,
     errors.QuotaExceeded,
     errors.StorageFull,
-    errors.UpgradePending,
 )
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 _QUOTED = [quote(bytes([byte])) for byte in range(256)]  # a table is faster than `quote`
@@ -70,8 +69,6 @@ class Request:
     """It takes `raw=true`, which saves JSON and base64. The answer has the same fields."""
     stays_home: bool = False
     """It opens a stream of events, and so does not follow the leader."""
-    is_range: bool = False
-    """A node before 0.4.0 ignores its bounds, so only the answer to a strict request counts."""
     may_be_written: bool = False
     """An attempt has had an unknown outcome."""
     was_refused: bool = False
@@ -80,7 +77,7 @@ class Request:
     """Its attempts may be batched."""
     on_refusal: Callable[[errors.Error], Coro[bool]] | None = None
     """Gets the error before the call fails, and may let it continue with the same key and slot."""
-    plain_body: Callable[[], Coro[bytes]] | None = None
+    plain_body: Callable[[], bytes] | None = None
     """Makes the body without a trace's context. It is None once that has replaced `body`."""
     may_be_plain: bool = False
     """The cluster may have the other body under its key, from an earlier request."""
@@ -98,7 +95,7 @@ class Request:
 
     @property
     def fits_pipeline(self) -> bool:
-        is_special = self.streams or self.is_range or self.path.startswith(_ALONE)
+        is_special = self.streams or self.path.startswith(_ALONE)
         is_small = len(self.path) + len(self.body or b"") <= MAX_ITEM_BYTES
         return is_small and self.is_idempotent and not is_special
 
@@ -147,7 +144,7 @@ def read_request(path: str, query: Json) -> Request:
 
 
 def write_request(path: str, body: Json | bytes, *, idempotent: bool = True) -> Request:
-    headers = {"Content-Type": "application/json", "Prefer": "handling=strict"}
+    headers = {"Content-Type": "application/json"}
     if idempotent:
         headers["Idempotency-Key"] = os.urandom(16).hex()
     data = body if isinstance(body, bytes) else dumps(body)
@@ -155,7 +152,7 @@ def write_request(path: str, body: Json | bytes, *, idempotent: bool = True) -> 
 
 
 def raw_fields(headers: Mapping[str, str], body: bytes) -> Json | None:
-    """The fields of an entry. None from a node before 0.7.0, or if a proxy may have changed them.
+    """The fields of an entry. None if a proxy may have changed them.
 
     The body must not be read as JSON then, whatever its type: a value can look like a response.
     """
@@ -178,9 +175,6 @@ def find_error(request: Request, answer: Answer, endpoint: str) -> errors.Error 
     if answer.status in _SUCCESS and (
         request.hands_over(answer.response) if request.streams else is_object
     ):
-        if request.is_range and "Preference-Applied" not in answer.headers:
-            message = f"a list with start, end or reverse needs release 0.4.0 at {endpoint}"
-            return errors.UpgradePending(message)
         return None
     if is_object and "error_type" in answer.json:
         error = errors.Error.from_response(answer.json)
@@ -265,8 +259,7 @@ class Failures:
         """Whether the answer that was just added is a reason to try another endpoint."""
         if isinstance(error, errors.NoSuchCall):  # another node may have a later release
             return len(self.tried) < len(self._endpoints)
-        is_unavailable = answer.status in UNAVAILABLE or isinstance(error, errors.UpgradePending)
-        return is_unavailable or endpoint in self._refusals
+        return answer.status in UNAVAILABLE or endpoint in self._refusals
 
     def choose(self, current: str) -> str:
         """Calls that are refused together move the client, and so could skip an endpoint."""

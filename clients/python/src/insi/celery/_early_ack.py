@@ -22,7 +22,6 @@ from billiard.exceptions import WorkerLostError
 from celery.app import default_app
 from celery.exceptions import Ignore
 
-from .. import errors
 from .._net.outages import Refusals
 from .._net.request import write_request
 from .._net.runtime import log, now
@@ -57,14 +56,12 @@ class _Trace:
     trace: Callable[..., Any]
     queue: str
     job: str
-    is_counted: bool
-    """Whether the cluster counts completions. A new child does not know its level."""
     session: Session | None = None
     ticket: int | None = None
     """With an index into `_pids`, the child acks as soon as it unpickles the task."""
 
     def __reduce__(self) -> tuple[Any, ...]:
-        fields = self.trace, self.queue, self.job, self.is_counted  # a child has its own session
+        fields = self.trace, self.queue, self.job  # a child has its own session
         if self.ticket is None:
             return _Trace, fields
         return _ack_in_child, (_Trace(*fields), self.ticket)
@@ -87,18 +84,11 @@ class _Trace:
         return _fail if is_resent else functools.partial(_skip, reason)
 
     def _remove(self, session: Session) -> bool:
-        def send(*final: type[errors.Error], **fields: bool) -> bool:
-            body = {"key": self.queue, "jobs": [self.job], **fields}
-            request = write_request("/queue/remove", body)
-            request.may_share = True
-            request.on_refusal = Refusals(session, "acknowledge a task").wait
-            reply = run(session.send_until(request, now() + _LONGEST_OUTAGE, final=final))
-            return bool(reply.json["removed"])
-
-        if self.is_counted:  # a restore may have lowered the level since
-            with contextlib.suppress(errors.BadRequest, errors.UpgradePending):
-                return send(errors.UpgradePending, completed=True)
-        return send()
+        body = {"key": self.queue, "jobs": [self.job], "completed": True}
+        request = write_request("/queue/remove", body)
+        request.may_share = True
+        request.on_refusal = Refusals(session, "acknowledge a task").wait
+        return bool(run(session.send_until(request, now() + _LONGEST_OUTAGE)).json["removed"])
 
 
 def _ack_in_child(trace: _Trace, ticket: int) -> Callable[..., Any]:
@@ -143,8 +133,7 @@ class _Apply:
         if not isinstance(message, Message) or not message.leases or request.task.acks_late:
             return self._on_apply(trace, *arguments, **options)
         message.leases.hand_over(job := message.delivery_tag)
-        session = message.leases.session
-        trace = _Trace(trace, message.leases.queue.name, job, session.has_level(9), session)
+        trace = _Trace(trace, message.leases.queue.name, job, message.leases.session)
         if pool.uses_semaphore:
             if any(options.get(it) or pool.options.get(it) for it in ("timeout", "soft_timeout")):
                 return self._apply_in_child(trace, *arguments, **options)

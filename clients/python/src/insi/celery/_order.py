@@ -5,12 +5,10 @@ from typing import Any
 
 import celery
 
-from .._net.session import Session
-from .._net.threads import run
 from .._values import MAX_KEY_BYTES, Json
 
 
-def order_key_for(message: Json, session: Session) -> str | None:
+def order_key_for(message: Json) -> str | None:
     """Celery passes options that it does not know as properties, but not on to a retry."""
     properties, headers, task = message["properties"], message["headers"], celery.current_task
     is_retry = bool(task and headers.get("retries") and headers.get("id") == task.request.id)
@@ -22,11 +20,8 @@ def order_key_for(message: Json, session: Session) -> str | None:
     key = str(properties["order_key"])
     if not 0 < len(key.encode()) <= MAX_KEY_BYTES:
         _warn(f"order_key has no effect unless it has 1 to {MAX_KEY_BYTES} bytes")
-    elif not run(session.supports(6)):
-        _warn("order_key has no effect until all nodes run release 0.7.0")
-    else:
-        return key
-    return None
+        return None
+    return key
 
 
 def check_acks_late(request: Any, **rest: Any) -> None:
