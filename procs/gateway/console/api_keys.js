@@ -7,7 +7,7 @@ import * as format from "./format.js";
 import { List, PAGE_ROWS } from "./list.js";
 import { address } from "./route.js";
 import { limitFields } from "./usage.js";
-import { hasLevel, Heading, NEW_LIMITS_LEVEL } from "./view.js";
+import { Heading } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 
@@ -41,7 +41,7 @@ function showSecret(context, { key_name, key }) {
 export function createKey(context, scope) {
   const [name, prefix, expiry] = [input("", { required: "" }), input(), input()];
   const boxes = RIGHTS.map((value) => checkbox({ value, checked: "" }));
-  const limits = !scope && hasLevel(context, NEW_LIMITS_LEVEL) ? limitFields({}) : undefined;
+  const limits = scope ? undefined : limitFields({});
   /** @type {{key_name: string, key: string}} */
   let created;
   ask(context, {

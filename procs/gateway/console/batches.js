@@ -64,10 +64,7 @@ function cancelBatch(context, key) {
     refusal: "Let it run",
     destroys: true,
     async run({ write }) {
-      let { cancelled } = await write("/queue/batch/cancel", { key });
-      // While a node runs 1.0.0, only the batch shows whether the cancel came too late.
-      cancelled ??= await context.client.get("/queue/batch/get", { key })
-        .then(({ state }) => state === "cancelled", () => true);
+      const { cancelled } = await write("/queue/batch/cancel", { key });
       return cancelled ? "Cancelled." : "It had already ended.";
     },
   });

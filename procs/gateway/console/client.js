@@ -110,7 +110,7 @@ export class Client {
     try {
       const response = await fetch(url, {
         method,
-        headers: { ...headers, Authorization: `Bearer ${this.#token}` },
+        headers: { ...headers, Authorization: `Bearer ${this.#token}`, Prefer: "handling=strict" },
         body,
         cache: "no-store",
         signal: control.signal,
@@ -149,7 +149,7 @@ export class Client {
       if (unsettled.request !== path + body) {
         unsettled = { request: path + body, key: newIdempotencyKey() };
       }
-      const headers = { "Idempotency-Key": unsettled.key, "Prefer": "handling=strict" };
+      const headers = { "Idempotency-Key": unsettled.key };
       try {
         const answer = await this.json(path, { method: "POST", headers, body, signal });
         unsettled.request = "";

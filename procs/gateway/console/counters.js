@@ -16,13 +16,11 @@ const numberInput = (value) =>
   input(value, { required: "", inputmode: "numeric", pattern: "\\d+", title: "A whole number" });
 
 /**
- * Below level 3, /atomic/new takes no first value.
  * @param {import("./client.js").Write} write @param {string} key @param {bigint} value
  * @param {boolean} overwrite
  */
-const start = (write, key, value, overwrite) => write("/transaction", {
-  do: [{ call: "/atomic/new", key, overwrite }, { call: "/atomic/add", key, delta: String(value) }],
-});
+const start = (write, key, value, overwrite) =>
+  write("/atomic/new", { key, value: String(value), overwrite });
 
 /** @param {Context} context */
 function create(context) {

@@ -3,7 +3,7 @@
 import { explain } from "./client.js";
 import { preview } from "./content.js";
 import { show } from "./dialog.js";
-import { badge, button, code, html, muted, table } from "./dom.js";
+import { button, code, html, muted, table } from "./dom.js";
 import * as format from "./format.js";
 import { jsonFault } from "./json.js";
 
@@ -15,7 +15,6 @@ const NAMING_MEMBERS = ["task", "topic"];
 const FIRST_MEMBER = /^\{"\w+": ?"([^"]*)",/;
 const NAME_CHARACTERS = 120;
 const KEY_CHARACTERS = 40;
-const FAN_OUT_PART = /\/parts\/[0-9a-f]{32}\/(\d{3})$/; // its order key, which the libraries make
 const PARSED_CHARACTERS = 64 * 1024;
 const DIALOG_CHARACTERS = 1000; // of the value of a single job
 const DIALOG_LOADS = 5; // of values that were too large for their list
@@ -24,10 +23,7 @@ const DIALOG_LOADS = 5; // of values that were too large for their list
  * A name in a row of jobs, which a long one would make many lines high.
  * @param {string} name
  */
-export function shortName(name) {
-  const part = FAN_OUT_PART.exec(name);
-  return part ? `part ${Number(part[1])}` : format.clip(name, KEY_CHARACTERS);
-}
+export const shortName = (name) => format.clip(name, KEY_CHARACTERS);
 
 /** @param {Job} job @returns {Record<string, any>} empty unless its value is a JSON object */
 export function membersOf({ value = "", encoding }) {
@@ -72,10 +68,6 @@ export function errorCell(context, { job, error }, subject = job) {
  * @param {Job} job @param {number} [characters]
  */
 export function valueCell(job, characters) {
-  if (job.headers?.["insi-parts"]) {
-    return html("span", {}, badge("final job of a fan-out", "info"), " ",
-      preview(job, characters));
-  }
   const members = membersOf(job);
   const name = nameOf(members);
   if (!name) return preview(job, characters);

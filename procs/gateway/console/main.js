@@ -15,10 +15,10 @@ import { address, currentRoute } from "./route.js";
 import { tenantsView, VISIT_SECONDS } from "./tenants.js";
 import { usageView } from "./usage.js";
 import { cacheView, valuesView } from "./values.js";
-import { hasLevel, Heading, refresh, repeat, STEPS_LEVEL } from "./view.js";
+import { Heading, refresh, repeat } from "./view.js";
 
 /** @typedef {import("./view.js").Session} Session */
-/** @typedef {Pick<Session, "client" | "who" | "cluster">} Account */
+/** @typedef {Pick<Session, "client" | "who">} Account */
 
 // Out of step with the views, or it could take all that a low limit of requests allows.
 const PING_MS = 3000;
@@ -83,14 +83,6 @@ function showView(session) {
   (document.getElementById(focused || "") ?? title)?.focus({ preventScroll: true });
 }
 
-/**
- * The level never goes down.
- * @param {Account} account
- */
-async function learnLevel({ client, cluster }) {
-  if (!hasLevel({ cluster }, STEPS_LEVEL)) cluster.level = (await client.get("/healthz")).level;
-}
-
 /** @param {Session} session */
 async function checkNode(session) {
   const { client, signedIn: signal } = session;
@@ -98,7 +90,6 @@ async function checkNode(session) {
   try {
     const { node, leader } = await client.get("/ping");
     if (!leader) trouble = `${node} knows no leader. Most of the nodes must be up to elect one.`;
-    await learnLevel(session);
   } catch (error) {
     if (hasStatus(error, 401) && !signal.aborted) {
       (visit ? returnToRoot : signOut)("The key has expired or was revoked.");
@@ -113,9 +104,7 @@ async function accountOf(token) {
   // fetch refuses other characters in a header, which would look like a node that is down.
   if (!/^[!-~]+$/.test(token)) throw new Error(UNKNOWN_TOKEN);
   const client = new Client(token);
-  const account = { client, who: { prefix: "", ...await client.get("/ping") }, cluster: {} };
-  await learnLevel(account);
-  return account;
+  return { client, who: { prefix: "", ...await client.get("/ping") } };
 }
 
 function endSession() {

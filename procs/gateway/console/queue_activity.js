@@ -77,8 +77,7 @@ export function holdOf(queue) {
  * @param {Queue & {holdsDead?: boolean}} queue
  */
 export function workers(queue) {
-  const { waiting, leased, last_completed = Infinity, length, oldest = 0, holdsDead } = queue;
-  if (waiting === undefined) return format.NONE;
+  const { waiting = 0, leased, last_completed = Infinity, length, oldest = 0, holdsDead } = queue;
   if (waiting > 0) return `${format.count(waiting)} waiting`;
   if (leased > 0 || last_completed < QUIET_SECONDS) return "all busy";
   const isNeglected = length > 0 && oldest > QUIET_SECONDS && !holdsDead && !holdOf(queue);
@@ -86,12 +85,12 @@ export function workers(queue) {
 }
 
 /**
- * The facts for a queue's tiles. There are none below level 9.
+ * The facts for a queue's tiles.
  * @param {Queue} queue @returns {Record<string, import("./dom.js").Child>}
  */
 export function activityFacts(queue) {
   const { completed, failed, run_seconds = 0, timed_runs } = queue;
-  return completed === undefined ? {} : {
+  return {
     "Completed": format.count(completed),
     "Last completed": lastCompleted(queue),
     "Failed attempts": format.count(failed),
@@ -114,7 +113,7 @@ export class QueueCharts {
     const throughput = this.#throughput.draw(
       this.#rates.perSecond(queue, "completed"), this.#rates.perSecond(queue, "failed"));
     const backlog = this.#backlog.draw(queue.length, queue.leased);
-    this.#cards = queue.completed === undefined ? [backlog] : [throughput, backlog];
+    this.#cards = [throughput, backlog];
   }
 
   /** Adds no point, because a view also draws old data again. */

@@ -8,7 +8,7 @@ import { input, searchForm, select } from "./fields.js";
 import * as format from "./format.js";
 import { List, noneWith, PAGE_ROWS, prefixOf } from "./list.js";
 import { address, go } from "./route.js";
-import { Heading, isUpgrading, refresh } from "./view.js";
+import { Heading, refresh } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 
@@ -178,7 +178,7 @@ export function treeView(context, tree) {
     await complete?.(page.data.flatMap((row) => (isFolder(row) ? [] : row.items)));
     const isCostly = page.isCostly || complete !== undefined;
     const mayDelete = mayWrite && of && prefix && prefix.startsWith(who.prefix) &&
-      page.data.length > 0 && !isUpgrading(context);
+      page.data.length > 0;
     heading.offer(
       ...(mayWrite ? [tree.create] : []),
       ...(isCostly ? [button("Refresh", () => refresh(context))] : []),

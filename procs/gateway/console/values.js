@@ -10,7 +10,7 @@ import * as format from "./format.js";
 import { newName } from "./list.js";
 import { address, go } from "./route.js";
 import { headingIn, parentAddress, treeView } from "./tree.js";
-import { hasLevel, Live, PRIORITIES_LEVEL, refresh } from "./view.js";
+import { Live, refresh } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 /** @typedef {import("./content.js").Encoded} Encoded */
@@ -47,14 +47,13 @@ const expiryCell = (item) =>
 
 /**
  * The fields that only cache entries have.
- * @param {Context} context @param {Kind} kind @param {Entry} [shown]
+ * @param {Kind} kind @param {Entry} [shown]
  */
-function cacheFields({ cluster }, kind, shown) {
+function cacheFields(kind, shown) {
   const [ttl, evict] = [input(), checkbox(shown?.evict ? { checked: "" } : {})];
   const otherwise = shown ? "the time left" : "the default";
   const elements = [field("Time to live", ttl, `Such as 90s, 10m or 2h. Empty: ${otherwise}.`),
-    ...(shown?.evict || hasLevel({ cluster }, PRIORITIES_LEVEL)
-      ? [option(evict, "Evictable: it may vanish sooner when the cache is full")] : [])];
+    option(evict, "Evictable: it may vanish sooner when the cache is full")];
   return {
     elements: kind === CACHE ? elements : [],
     /** @param {Entry?} [now] what the user has left alone stays as it is there */
@@ -73,8 +72,8 @@ async function read({ client }, { base }, key) {
 }
 
 /**
- * Sets a key unless it has changed since it was `seen`, and returns whether it did. A node of 0.3.0
- * would ignore a condition in the write itself, so the condition is a check.
+ * Sets a key unless it has changed since it was `seen`, and returns whether it did.
+ * The condition is a check, because the two values may have different encodings.
  * @param {import("./client.js").Write} write @param {Kind} kind @param {string} key
  * @param {Entry?} seen @param {Entry} entry
  */
@@ -94,7 +93,7 @@ async function setIfUnchanged(write, kind, key, seen, entry) {
 /** @param {Context} context @param {Kind} kind */
 function create(context, kind) {
   const [key, editor] = [input(newName(context), { required: "" }), new Editor()];
-  const cache = cacheFields(context, kind);
+  const cache = cacheFields(kind);
   ask(context, {
     title: `New ${kind.noun}`,
     body: [field("Key", key), ...editor.elements, ...cache.elements],
@@ -109,7 +108,7 @@ function create(context, kind) {
 
 /** @param {Context} context @param {Kind} kind @param {string} key @param {Entry} shown */
 function edit(context, kind, key, shown) {
-  const [editor, cache] = [new Editor(shown), cacheFields(context, kind, shown)];
+  const [editor, cache] = [new Editor(shown), cacheFields(kind, shown)];
   const conflict = html("div", { class: "stack" });
   /** @type {Entry?} */
   let seen = shown;

@@ -22,7 +22,6 @@ import { buttons, empty, html, notice, say, update } from "./dom.js";
  * @property {import("./client.js").Client} client
  * @property {Identity} who
  * @property {boolean} mayWrite
- * @property {{level?: number}} cluster its level is missing while the node does not know it
  * @property {EventTarget} changes gets the event "change" when the data must be loaded again
  * @property {(text: string) => void} report shows what an action has done
  * @property {(key: {key: string, id: string}) => Promise<void>} visit lets root continue with
@@ -50,42 +49,6 @@ import { buttons, empty, html, notice, say, update } from "./dom.js";
 const REFRESH_MS = 2000;
 const RATE_LIMITED_MS = 1000;
 const AIM_MS = 30000; // A pointer that has rested for this long must not freeze the view.
-
-/** The cluster's level from which jobs have ids, and keys can be deleted by prefix. */
-export const FULL_LEVEL = 3;
-
-/** The level that brings eviction, priorities and consumer groups. */
-export const PRIORITIES_LEVEL = 4;
-
-/** The level that brings order keys and `max_leased`. */
-export const ORDER_LEVEL = 6;
-
-/** The level that brings the bounds of a queue, and the list of an order key's jobs. */
-export const BOUNDS_LEVEL = 7;
-
-/** The level from which a queue's dead-letter queue can be removed. */
-export const NO_DEAD_LEVEL = 8;
-
-/** From this level on, jobs can have headers. */
-export const HEADERS_LEVEL = 8;
-
-/** From this level on, a new tenant can get its limits with its first key. */
-export const NEW_LIMITS_LEVEL = 7;
-
-/** The level that brings rate limits and batches. */
-export const RATES_LEVEL = 10;
-
-/** The level that brings past runs. */
-export const RUNS_LEVEL = 11;
-
-/** The level that brings steps and signals. It is the highest that the console asks for. */
-export const STEPS_LEVEL = 12;
-
-/** @param {Pick<Session, "cluster">} session @param {number} level */
-export const hasLevel = ({ cluster }, level) => (cluster.level ?? 0) >= level;
-
-/** @param {Session} session */
-export const isUpgrading = ({ cluster }) => (cluster.level ?? FULL_LEVEL) < FULL_LEVEL;
 
 /**
  * Loads the data of the view again.

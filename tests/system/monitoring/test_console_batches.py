@@ -108,10 +108,10 @@ def test_a_key_with_a_prefix_sees_only_the_counts_of_a_wider_batch(console, api,
     assert console.buttons() == []
 
 
-def test_fan_outs_and_throttles_are_named_and_a_phone_omits_zeros(console, api, token):
+def test_throttles_are_named_and_a_phone_omits_zeros(console, api, token):
     expect(api.queue_new("q"), 200)
-    expect(api.push("q", "part", order_key=f"q/parts/{'a' * 32}/190"), 200)
-    expect(api.push("q", "final", headers={"insi-parts": "q/parts/"}), 200)
+    expect(api.push("q", "first", order_key="ada"), 200)
+    expect(api.push("q", "second"), 200)
     for _ in range(3):
         expect(api.acquire("provider", ttl=600, limit=5), 200)
     console.sign_in(token)
@@ -122,6 +122,5 @@ def test_fan_outs_and_throttles_are_named_and_a_phone_omits_zeros(console, api, 
     console.wait_row(Ready="2")
     assert re.fullmatch(r"q 2 .* s none", " ".join(console.texts("td")))
     console.click("q")
-    console.wait_column("Order key", ["part 190", "–"])
-    assert console.column("Value")[1] == "final job of a fan-out final"
+    console.wait_column("Order key", ["ada", "–"])
     assert console.run("document.querySelector('tbody tr').getBoundingClientRect().top") < 480

@@ -145,12 +145,10 @@ def test_runs_are_selected_by_order_key_failure_and_text(console, api, token):
 def test_tasks_are_acknowledged_and_some_jobs_cannot_run_again(console, api, token):
     expect(api.queue_new("mail", lease=600, keep_runs=3600), 200)
     large = run_job(api, json.dumps({"task": "celery.large", "body": "x" * 20000}))
-    run_job(api, "a part", headers={"insi-part": "1"})
-    run_job(api, "a final job", headers={"insi-parts": "mail/parts/"})
     tasks = [run_job(api, json.dumps({"task": "add", name: "[]"})) for name in ("body", "args")]
     console.sign_in(token)
     console.visit("queues", key="mail", state="runs")
-    console.wait_column("Outcome", [*["acknowledged"] * 2, *["completed"] * 2, "acknowledged"])
+    console.wait_column("Outcome", ["acknowledged"] * 3)
     console.wait_text("Celery and Django also acknowledge a task that raises")
     assert [row["Job"] for row in console.rows() if row["Actions"]] == tasks[::-1]
     assert "Purge" not in console.buttons()
