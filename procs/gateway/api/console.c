@@ -26,6 +26,8 @@
     X(events, js, CONSOLE_SCRIPT)                                                                  \
     X(fields, js, CONSOLE_SCRIPT)                                                                  \
     X(format, js, CONSOLE_SCRIPT)                                                                  \
+    X(job, js, CONSOLE_SCRIPT)                                                                     \
+    X(job_actions, js, CONSOLE_SCRIPT)                                                             \
     X(job_cells, js, CONSOLE_SCRIPT)                                                               \
     X(job_search, js, CONSOLE_SCRIPT)                                                              \
     X(jobs, js, CONSOLE_SCRIPT)                                                                    \

@@ -2,7 +2,7 @@
 
 import { ask, show } from "./dialog.js";
 import { button, buttons, code, html, link, muted, paragraph, say } from "./dom.js";
-import { checkbox, field, input, option, secondsIn } from "./fields.js";
+import { checkbox, field, input, option, retentionIn } from "./fields.js";
 import * as format from "./format.js";
 import { List, PAGE_ROWS } from "./list.js";
 import { address } from "./route.js";
@@ -15,7 +15,7 @@ import { Heading } from "./view.js";
  * An item of /admin/api/list. One without an id stands for a scope without keys.
  * @typedef {{key_name: string, id: string | null, scope: string, rights: string[], prefix: string,
  *   expires_at: string | null, last_used_at: string | null, alias_of?: string,
- *   last_key_name?: string}} ApiKey
+ *   created_at: string, last_key_name?: string}} ApiKey
  */
 
 const RIGHTS = ["read", "write", "publish", "subscribe"];
@@ -68,7 +68,7 @@ export function createKey(context, scope) {
         scope,
         rights: rights.length < RIGHTS.length ? rights : undefined,
         prefix: prefix.value || undefined,
-        expires_in: secondsIn(expiry),
+        expires_in: retentionIn(expiry),
         limits: limited.length > 0 ? Object.fromEntries(limited) : undefined,
       });
       return "Created.";

@@ -71,31 +71,43 @@ export function searchForm(controls, verb, action) {
 function amountIn(control, units, example) {
   const text = control.value.trim();
   if (text === "") return undefined;
+  if (text === "0") return 0;
   const [, digits, unit] = /^(\d+(?:\.\d+)?) ?(\S*)$/.exec(text) ?? [];
-  const size = new Map([["", 1], ...Object.entries(units)]).get(unit);
+  const size = new Map(Object.entries(units)).get(unit);
   if (size !== undefined) return Number(digits) * size;
   control.focus();
   throw new Error(`“${control.labels?.[0].textContent}” must be ${example}.`);
 }
 
-/** @param {HTMLInputElement} control */
-export const secondsIn = (control) =>
-  amountIn(control, { ...TIME_UNITS, m: 60 }, "a time such as 90s, 10m, 2h or 30d");
+/**
+ * A time needs its unit, because 7 may mean days.
+ * @param {HTMLInputElement} control
+ */
+export const secondsIn = (control) => amountIn(control, { ...TIME_UNITS, m: 60 },
+  "a time with a unit, such as 90s, 10m, 2h or 30d");
+
+/**
+ * For a time that usually has days. Here “m” may mean months, and too short a time deletes data.
+ * @param {HTMLInputElement} control
+ */
+export const retentionIn = (control) =>
+  amountIn(control, TIME_UNITS, "a time with a unit, such as 30min, 12h or 7d");
 
 /** @param {HTMLInputElement} control */
 export function bytesIn(control) {
-  const bytes = amountIn(control, BYTE_UNITS, "a size such as 500, 64KiB, 10MiB or 2GiB");
+  const bytes = amountIn(control, { ...BYTE_UNITS, "": 1 },
+    "a size such as 500, 64KiB, 10MiB or 2GiB");
   return bytes && Math.round(bytes);
 }
 
 /** @param {HTMLInputElement} control */
-export const countIn = (control) => amountIn(control, {}, "a number");
+export const countIn = (control) => amountIn(control, { "": 1 }, "a number");
 
 /**
  * Returns an amount without rounding, as a field takes it: in the largest unit that divides it.
  * @param {number | null | undefined} amount @param {Record<string, number>} units
  */
 export function typed(amount, units = {}) {
-  const unit = Object.entries(units).find(([, size]) => amount && size >= 1 && amount % size === 0);
+  const unit = Object.entries(units).find(([, size]) => size === 1 || (amount ?? 0) % size === 0);
   return amount && unit ? `${amount / unit[1]}${unit[0]}` : String(amount ?? "");
 }

@@ -45,19 +45,27 @@ export function nameOf(members) {
 export const wholeError = (error) => html("pre", { class: "error" }, error);
 
 /**
- * A command's stderr ends with its message. A library's error begins with it, and ends with the
- * indented frames of a stack. Go indents only every second line, and may be cut off in between.
+ * A library's error begins with its message, which frames and causes follow. A command's stderr
+ * ends with it. So the first line always stays, and the last one unless it belongs to a stack. Go
+ * indents only every second line of that, and may be cut off in between.
+ * @param {string} error
+ */
+function summaryOf(error) {
+  const [first, ...others] = error.trim().split(/\r?\n/);
+  const endsWithStack = others.some((line) => line.startsWith("Caused by: ")) ||
+    /^[ \t]/.test(others.at(-1) ?? "") || /^\t.*\.go:\d+$/.test(others.at(-2) ?? "");
+  return [first, ...(endsWithStack ? [] : others.slice(-1))]
+    .map((line) => format.visible(format.clip(line, ERROR_CHARACTERS))).join(" … ");
+}
+
+/**
  * @param {Context} context @param {Job} job
  * @param {string} [subject] what has failed, if it is not the job
  */
 export function errorCell(context, { job, error }, subject = job) {
   if (!error) return format.NONE;
-  const lines = error.trim().split(/\r?\n/);
-  const last = lines[lines.length - 1];
-  const endsWithStack = /^[ \t]/.test(last) || /^\t.*\.go:\d+$/.test(lines[lines.length - 2] ?? "");
-  const message = endsWithStack ? lines[0] : last;
   const open = () => show(context, `Error of ${subject}`, [wholeError(error)]);
-  const made = button(format.visible(format.clip(message, ERROR_CHARACTERS)), open, "key error");
+  const made = button(summaryOf(error), open, "key error");
   made.title = error;
   return made;
 }

@@ -98,6 +98,13 @@ function valueCell(context, { kind, name, value, end }) {
   return button(format.visible(format.clip(value, VALUE_CHARACTERS)), open, "key");
 }
 
+/**
+ * A word is never taken for a text, because “no” would then count as an approval.
+ * @param {string} data which is not JSON
+ */
+const adviceFor = (data) => (/^["[{]/.test(data) ? undefined
+  : `Write true or false, or a text in quotes: ${JSON.stringify(format.clip(data, 40))}.`);
+
 /** The journal of the job on a page. It may have 4 MiB, so it is loaded only when it has grown. */
 export class Journal {
   #context;
@@ -152,12 +159,13 @@ export class Journal {
   sendSignal(job) {
     const pause = this.pauseOf(job);
     const seenBytes = this.#bytes;
-    const name = input(pause?.kind === "wait" ? pause.name : "", { required: "" });
+    const name = input(pause?.kind === "sleep" ? SKIP : pause?.name, { required: "" });
     const data = html("textarea", { rows: "3", class: "short", required: "", ...VERBATIM });
     data.autofocus = name.value !== "";
     ask(this.#context, {
       title: "Send a signal to this job?",
       body: [
+        ...this.notes(job),
         paragraph("This adds a signal to the journal of ", code(this.#id), " of ", code(this.#key),
           ". It cannot be undone."),
         jobsTable(this.#context, this.#key, [job]),
@@ -167,7 +175,7 @@ export class Journal {
       verb: "Send",
       run: async ({ write }) => {
         const fault = jsonFault(data.value);
-        if (fault) throw new Error(`“Data” must be JSON. ${fault}`);
+        if (fault) throw new Error(`“Data” must be JSON. ${adviceFor(data.value.trim()) ?? fault}`);
         // If somebody else has answered this wait, the signal would answer the next one.
         if (pause && ((await this.#load(false))?.journal_bytes ?? 0) > seenBytes) {
           throw new Error("The job's journal has changed since you opened this form. Close it, " +

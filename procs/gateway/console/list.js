@@ -4,7 +4,7 @@ import { button, buttons, empty, html, muted, table } from "./dom.js";
 import { checkbox, input, option, searchForm } from "./fields.js";
 import { count, visible } from "./format.js";
 import { address, go } from "./route.js";
-import { Live } from "./view.js";
+import { ageNote, Live } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 /** @template Row @typedef {import("./dom.js").Column<Row>} Column */
@@ -18,6 +18,7 @@ import { Live } from "./view.js";
  * @template Row
  * @typedef {object} Source
  * @property {(after: string | undefined) => Promise<Page<Row>>} load
+ * @property {() => Promise<unknown>} [loadCheap] loads what is `above` a costly page
  * @property {(row: Row) => string | undefined} identify
  * @property {(rows: Row[]) => Column<Row>[]} columns
  * @property {string} nothing is shown if there are no rows at all
@@ -50,7 +51,8 @@ export class List {
     this.#source = source;
     this.#trail = after ? history.state?.trail ?? [after] : [];
     this.#live = new Live(context, {
-      load: () => source.load(this.#trail.at(-1)),
+      load: async () => ({ ...await source.load(this.#trail.at(-1)), loadedAt: new Date() }),
+      loadCheap: source.loadCheap,
       draw: (page) => this.#draw(page),
       isCostly: (page) => page.isCostly === true,
       holdsRows: source.holdsRows,
@@ -112,8 +114,8 @@ export class List {
     }, kind];
   }
 
-  /** @param {Page<Row>} page */
-  #draw({ data, next }) {
+  /** @param {Page<Row> & {loadedAt: Date}} page */
+  #draw({ data, next, isCostly, loadedAt }) {
     const { identify, nothing, above } = this.#source;
     this.#next = next;
     this.#shown = data.flatMap((row) => identify(row) ?? []);
@@ -126,6 +128,7 @@ export class List {
     const [first, ...others] = this.#source.columns(data);
     const columns = [actions ? this.#withBoxes(first) : first, ...others];
     return [...(above?.() ?? []), html("div", { class: "card", "data-key": "list" },
+      ...(isCostly ? [ageNote(loadedAt)] : []),
       html("div", { class: "tools" }, ...tools),
       data.length > 0
         ? table(data, columns, identify)

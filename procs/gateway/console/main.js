@@ -6,7 +6,7 @@ import { blobsView } from "./blobs.js";
 import { Client, explain, hasStatus, nullIfMissing } from "./client.js";
 import { clusterView } from "./cluster.js";
 import { countersView } from "./counters.js";
-import { button, empty, hint, html, link, say, tabLink, update } from "./dom.js";
+import { button, code, empty, hint, html, link, say, tabLink, update } from "./dom.js";
 import { eventsView } from "./events.js";
 import { span, visible } from "./format.js";
 import { locksView } from "./locks.js";
@@ -48,14 +48,16 @@ const part = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 const tokenField = /** @type {HTMLInputElement} */ (part("token"));
 let signedIn = new AbortController();
 let viewing = new AbortController();
-/** @type {{root: Account, id: string, place: string} | null} while root has opened a tenant */
+/** @type {{root: Account, id: string, name: string, place: string}?} while root is in a tenant */
 let visit = null;
 
 const rootHint = () => hint("The root token has a scope of its own, and sees no tenant's data. " +
   "To see a ", link(address("tenants"), "tenant"), "'s data, open the tenant.");
 
-const visitHint = () => hint("You work as this tenant, with an API key that lasts " +
-  `${span(VISIT_SECONDS)}. `, button("Back to root", () => returnToRoot(""), "quiet"));
+/** @param {string} name */
+const visitHint = (name) => hint("You work as the tenant ", code(name),
+  `, with an API key that lasts ${span(VISIT_SECONDS)}. `,
+  button("Back to root", () => returnToRoot(""), "quiet"));
 
 /** @param {Session} session */
 function showView(session) {
@@ -74,7 +76,7 @@ function showView(session) {
   const [heading, ...content] = allowed.includes(view)
     ? view.build(context)
     : [new Heading(view.title).element, empty(`This view needs ${missing}.`)];
-  const hints = visit ? [visitHint()]
+  const hints = visit ? [visitHint(visit.name)]
     : role === "root" && view.needs !== "root" ? [rootHint()] : [];
   part("view").replaceChildren(heading, ...hints, ...content);
   const title = part("view").querySelector("h1");
@@ -124,8 +126,8 @@ function beginSession(account) {
     mayWrite: who.rights.split(",").includes("write"),
     changes: new EventTarget(),
     report: (text) => signal.aborted || part("report").replaceChildren(html("p", {}, text)),
-    async visit({ key, id }) {
-      visit = { root: account, id, place: location.hash };
+    async visit({ key, id }, name) {
+      visit = { root: account, id, name, place: location.hash };
       try {
         const tenant = await accountOf(key);
         signal.throwIfAborted();

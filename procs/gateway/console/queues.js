@@ -2,7 +2,8 @@
 
 import { badge, button, code, html, link, muted } from "./dom.js";
 import * as format from "./format.js";
-import { jobView, queueLink, queueView } from "./jobs.js";
+import { jobView } from "./job.js";
+import { queueLink, queueView } from "./jobs.js";
 import { noneWith, prefixOf, searchableList } from "./list.js";
 import { createQueue } from "./queue_actions.js";
 import { holdOf, lastCompleted, Rates, workers } from "./queue_activity.js";

@@ -15,7 +15,7 @@ import { Heading, refresh } from "./view.js";
 /** @typedef {import("./api_keys.js").ApiKey} ApiKey */
 /** @typedef {import("./usage.js").Usage} Usage */
 
-/** @typedef {{scope: string, name: string, keys: ApiKey[]}} Tenant */
+/** @typedef {{scope: string, name: string, keys: ApiKey[], hasNamesake?: boolean}} Tenant */
 
 const PAGE_KEYS = 1000;
 const NEARLY_FULL_PERCENT = 90;
@@ -50,17 +50,18 @@ function nameOf(keys) {
  * that has no other.
  * @param {Context} context @param {Tenant} tenant
  */
-function open(context, { scope, name }) {
+function open(context, tenant) {
+  const { scope, name } = tenant;
   const space = new Uint8Array(KEY_NAME_BYTES - VISIT_SUFFIX.length);
   const key_name = name.slice(0, new TextEncoder().encodeInto(name, space).read) + VISIT_SUFFIX;
   attempt(context, {
     title: "Open the tenant",
-    body: [paragraph("This creates an API key for ", code(name), ", which expires in ",
+    body: [paragraph("This creates an API key for ", code(fullName(tenant)), ", which expires in ",
       format.span(VISIT_SECONDS), ".")],
     verb: "Open",
     async run({ write }) {
       const fields = { key_name, scope, expires_in: VISIT_SECONDS };
-      await context.visit(await write("/admin/api/create", fields));
+      await context.visit(await write("/admin/api/create", fields), fullName(tenant));
       return "Opened.";
     },
   });
@@ -91,6 +92,9 @@ async function allTenants({ client, signal }) {
     const own = tenant.keys.filter(({ key_name }) => !key_name.endsWith(VISIT_SUFFIX));
     if (own.length > 0) tenant.name = nameOf(own);
   }
+  const names = [...tenants.values()].map(({ name }) => name).sort();
+  const shared = new Set(names.filter((name, place) => name === names[place + 1]));
+  for (const tenant of tenants.values()) tenant.hasNamesake = shared.has(tenant.name);
   return tenants;
 }
 
@@ -99,12 +103,14 @@ const usageOf = ({ client, signal }, scope) =>
   client.json("/limits", { query: { scope }, signal }).catch(nullIfMissing);
 
 /** @param {Context} context @param {Tenant & Usage} tenant */
-function editLimits(context, { scope, name, limits }) {
+function editLimits(context, tenant) {
+  const { scope, limits } = tenant;
   const fields = limitFields(limits);
   ask(context, {
     title: "Limits of the tenant",
     body: [
-      paragraph(code(name), ". Sizes are such as 64KiB, 10MiB or 2GiB. Empty: no limit."),
+      paragraph(code(fullName(tenant)),
+        ". Sizes are such as 64KiB, 10MiB or 2GiB. Empty: no limit."),
       fields.element,
     ],
     verb: "Save",
@@ -175,10 +181,35 @@ function useCell(usage, { field: id, print }) {
     muted(` of ${print(limit)}`));
 }
 
+/**
+ * People know when they have made or used a tenant, but not its scope.
+ * @param {Tenant} tenant
+ */
+function datesOf({ keys }) {
+  const own = keys.filter(({ key_name }) => !key_name.endsWith(VISIT_SUFFIX));
+  const created = own.map(({ created_at }) => created_at).sort()[0];
+  const used = own.flatMap(({ last_used_at }) => last_used_at ?? []).sort().at(-1);
+  return html("span", { class: "muted dates" }, !created ? "no keys"
+    : `created ${format.date(created)}, ${used ? `last used ${format.hour(used)}` : "never used"}`);
+}
+
+/** @param {Tenant} tenant */
+function tenantCell(tenant) {
+  const { scope, name, hasNamesake } = tenant;
+  return html("span", {}, link(address("tenants", { scope }), code(name)), " ",
+    muted(code(shortScope(scope))), ...(hasNamesake ? [" ", datesOf(tenant)] : []));
+}
+
+/**
+ * A name that no other tenant has.
+ * @param {Tenant} tenant
+ */
+const fullName = ({ scope, name, hasNamesake }) =>
+  (hasNamesake ? `${name} ${shortScope(scope)}` : name);
+
 /** @type {import("./dom.js").Column<Tenant & Usage>[]} */
 const COLUMNS = [
-  ["Tenant", ({ scope, name }) => html("span", {},
-    link(address("tenants", { scope }), code(name)), " ", muted(code(shortScope(scope))))],
+  ["Tenant", tenantCell],
   ["API keys", ({ keys }) => format.count(keys.length), "number"],
 ];
 for (const resource of RESOURCES.filter(({ print }) => print === format.bytes)) {
@@ -209,7 +240,8 @@ export function tenantsView(context) {
     load,
     identify: (tenant) => tenant.scope,
     columns: () => [...COLUMNS, ["Actions", (tenant) =>
-      buttons(button("Open", () => open(context, tenant), "quiet", tenant.name)), "actions"]],
+      buttons(button("Open", () => open(context, tenant), "quiet", fullName(tenant))),
+    "actions"]],
     nothing: name ? "No API key has this in its name." : "No tenants yet.",
   });
   const text = input(name);

@@ -10,7 +10,7 @@ import * as format from "./format.js";
 import { newName } from "./list.js";
 import { address, go } from "./route.js";
 import { headingIn, parentAddress, treeView } from "./tree.js";
-import { Live, refresh } from "./view.js";
+import { ageNote, Live, refresh } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 /** @typedef {import("./content.js").Encoded} Encoded */
@@ -170,7 +170,8 @@ function keyView(context, kind, key) {
       ...(isCostly(entry) ? [button("Refresh", () => refresh(context))] : []),
       ...(mayWrite ? [button("Delete", () => remove(context, kind, key), "danger")] : []));
     if (!entry) return [empty(`This ${kind.noun} does not exist.`)];
-    return [tiles({
+    const loadedAt = new Date(performance.timeOrigin + entry.readAt);
+    return [...(isCostly(entry) ? [ageNote(loadedAt)] : []), tiles({
       Size: format.several(entry.size, "byte"),
       ...(kind === CACHE &&
         { "Expires in": timeLeft(entry), "Evictable": entry.evict ? "yes" : "no" }),

@@ -2,6 +2,7 @@
 
 import { explain, hasStatus } from "./client.js";
 import { buttons, empty, html, notice, say, update } from "./dom.js";
+import { second } from "./format.js";
 
 /** @typedef {import("./dom.js").Child} Child */
 
@@ -24,8 +25,8 @@ import { buttons, empty, html, notice, say, update } from "./dom.js";
  * @property {boolean} mayWrite
  * @property {EventTarget} changes gets the event "change" when the data must be loaded again
  * @property {(text: string) => void} report shows what an action has done
- * @property {(key: {key: string, id: string}) => Promise<void>} visit lets root continue with
- *   this API key, until it returns
+ * @property {(key: {key: string, id: string}, tenant: string) => Promise<void>} visit lets root
+ *   continue with this API key, until it returns
  * @property {AbortSignal} signedIn
  */
 
@@ -41,6 +42,7 @@ import { buttons, empty, html, notice, say, update } from "./dom.js";
  * @property {() => Promise<Data>} load
  * @property {(data: Data) => Node[]} draw
  * @property {(data: Data) => boolean} [isCostly] it is loaded again only by `refresh`
+ * @property {() => Promise<unknown>} [loadCheap] keeps what is shown beside costly data up to date
  * @property {boolean} [holdsRows] it does not change by itself while the user points at its table
  * @property {number} [pauseMs]
  * @property {boolean} [needsLeader] it is out of date while the node has no leader
@@ -79,6 +81,13 @@ export async function repeat(signal, pauseMs, task) {
     await sleep(pauseMs);
   }
 }
+
+/**
+ * Marks costly data, which do not change by themselves as all others do.
+ * @param {Date} loadedAt
+ */
+export const ageNote = (loadedAt) => html("p", { "class": "muted", "data-key": "age" },
+  `As of ${second(loadedAt)}. “Refresh” loads this again.`);
 
 /** The title of a view, the links to the views above it, and its buttons. */
 export class Heading {
@@ -142,12 +151,22 @@ export class Live {
     while (!signal.aborted) {
       const isKept = this.#last && !this.#problem.textContent && isCostly?.(this.#last.data);
       if (this.#isWanted || !(document.hidden || isKept)) await this.#load();
-      else if (!document.hidden) this.draw();
+      else if (!document.hidden) await this.#loadCheap();
       if (this.#isWanted) continue;
       await new Promise((resolve) => {
         this.#wake = () => resolve(null);
         setTimeout(resolve, pauseMs);
       });
+    }
+  }
+
+  /** After an error it loads all again, which also reports the error. */
+  async #loadCheap() {
+    try {
+      await this.#subject.loadCheap?.();
+      this.draw();
+    } catch (error) {
+      if (!hasStatus(error, 429)) this.#isWanted = true;
     }
   }
 

@@ -71,6 +71,20 @@ def publish_all(client, topic, items):
     expect(client.post("/transaction", {"do": calls}), 200)
 
 
+def write_and_follow(console, client):
+    """A write, a link and a stream, which all must keep the page's scheme and prefix."""
+    console.go("Queues")
+    console.click("New queue")
+    console.fill("Name", "mail")
+    console.confirm("Create", "Created.")
+    console.wait_text("No jobs are ready.")
+    expect(client.queue_length("mail"), 200)
+    console.go("Events")
+    console.wait_text("live")
+    expect(client.publish("followed", 1), 200)
+    console.wait_row(Topic="followed")
+
+
 # ---- the files
 
 
@@ -99,6 +113,7 @@ def test_behind_a_proxy_that_adds_a_prefix(open_console, relay, api, token, path
     console.wait_row(Key="secret", Value="recipe")
     assert console.run("document.styleSheets.length") == 1
     assert console.run("[...document.images].every((image) => image.naturalWidth > 0)")
+    write_and_follow(console, api)
 
 
 # ---- tokens
@@ -315,7 +330,7 @@ def test_a_new_key_gets_each_field_of_its_form_and_its_secret_is_copied(console,
     console.go("API keys")
     console.click("New API key")
     console.fill("Name", "each field")
-    console.fill("Expires in", "90m")
+    console.fill("Expires in", "90min")
     for label, (text, _, _) in limits.items():
         console.fill(label, text)
     for label in ("read", "write", "publish", "subscribe", "Create"):
@@ -1226,8 +1241,8 @@ def test_dead_letters_are_retried_moved_and_removed(console, api, token):
     console.confirm("Move", "Moved 1 job.")
     assert values_in(api, "other") == ["f"]
     console.click("Purge dead letters")
-    console.wait_text("all jobs of mail.dead", "dialog")
-    console.confirm("Purge", "Purged.")
+    console.wait_text("the dead letters of mail in mail.dead", "dialog")
+    console.confirm("Purge", "Purged 1 job.")
     console.wait_text("No dead letters.")
     assert values_in(api, "mail") == ["b", "d", "e"]
 
@@ -1331,12 +1346,15 @@ def test_a_late_answer_leaves_the_user_in_the_next_view(console, api, token):
 
 def test_an_error_is_listed_without_its_stack(console, api, token):
     stack = "send:\n" + "  at some line\n" * 50 + "KeyError: 'address'\n"
+    caused = "pay\n    at main.js:3\nCaused by: Error: timeout"
     cut = "parse\nmain.parse\n\t/src/main.go:3\nmain.ha"
-    fail_jobs(api, "mail", [stack, "connect\n    at main.js:3\n", cut])
+    fail_jobs(api, "mail", [stack, "connect\n    at main.js:3\n", cut, caused])
     console.sign_in(token)
     console.visit("queues", key="mail", state="dead")
     error = console.wait_row(From="mail")["Error"]
-    assert console.column("Error") == ["KeyError: 'address'", "cannot connect", "cannot parse"]
+    assert error == "cannot send: … KeyError: 'address'"
+    assert console.column("Error")[1:] == ["cannot connect", "cannot parse", "cannot pay"]
+    assert console.run("view.querySelector('[data-title=Error]').offsetWidth") >= 300
     assert "Purge" not in console.buttons()  # It would hit the jobs of the other tabs.
     console.click(error)
     console.wait_text(f"cannot {stack}", "dialog pre")
@@ -1546,6 +1564,7 @@ def test_over_tls_and_http_2(open_console, make_cluster, tmp_path):
     console.click("song")
     console.wait_text("200,000 bytes")
     assert console.texts("pre") == ["la" * 32768 + "…"]
+    write_and_follow(console, root)
 
 
 def test_the_workers_are_shown_while_raft_is_down(open_console, make_cluster):

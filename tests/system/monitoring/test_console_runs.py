@@ -38,7 +38,7 @@ def test_a_word_or_an_id_leads_to_the_story_of_a_job_as_text(console, api, token
     assert console.texts("#view img") == [] and console.run(TOO_WIDE) == []
 
     console.click(job)
-    console.wait_text("This job is no longer in this queue.")
+    console.wait_text("This job has completed.")
     assert console.texts("pre") == [f"sent {MARKUP}", text]
     assert console.column("Attempt") == ["2", "1"]
     assert console.column("Consumer") == ["web2", "web1"] and console.column("Text") == [MARKUP]
@@ -55,7 +55,8 @@ def test_a_word_or_an_id_leads_to_the_story_of_a_job_as_text(console, api, token
     console.press("Enter")
     console.wait_column("Outcome", ["dead", "failed", "failed"])
     assert "Run again" not in console.buttons()
-    console.click("Look in the dead letters.")
+    console.wait_text("This job is a dead letter in dead.")
+    console.click("dead")
     console.wait_text("dead letter", ".tiles")
     assert console.column("Error")[1:] == ["second", "first"]
     expect(api.post("/queue/delete", {"key": "mail"}), 200)

@@ -140,8 +140,6 @@ def test_a_dead_letter_takes_a_signal_and_a_second_run_has_no_journal(console, a
     popped = expect(api.pop("orders"), 200).json
     assert popped["journal"] == [step("charge"), signal("packed")]
     expect(api.ack("orders", popped["id"]), 200)
-
-    console.visit("queues", key="orders", job=job)
     console.click("Run again")
     console.confirm("Run again", "Pushed as j")
     assert "journal" not in expect(api.pop("orders"), 200).json
