@@ -6,7 +6,7 @@
 #include "insic/text/value.h"
 
 struct batchget_kind {
-    const char *command, *of;
+    const char *of;
     const char *member; /* the JSON member that has an item's value */
     json_type type;
 };
@@ -47,14 +47,12 @@ static int batchget_print(const struct batchget_kind *kind, const json_t *items,
 static int batchget_run(struct client *client, const struct arguments *arguments,
                         const struct batchget_kind *kind)
 {
-    json_t *keys, *answer = NULL;
-    int error = arguments_texts(arguments, kind->command, 0, arguments->count, &keys);
-    if (error != 0)
-        return error;
+    json_t *keys = arguments_texts(arguments, 0, arguments->count), *answer = NULL;
     const struct call call = {.path = "/batchget",
                               .body = json_pack("{s:o, s:s}", "keys", keys, "of", kind->of),
-                              .is_read = true};
-    error = client_call(client, &call, &answer);
+                              .is_read = true,
+                              .is_stale = arguments_flag(arguments, "--stale")};
+    int error = client_call(client, &call, &answer);
     if (error != 0)
         return error;
     const json_t *items = json_object_get(answer, "data");
@@ -68,18 +66,18 @@ static int batchget_run(struct client *client, const struct arguments *arguments
 
 int command_batchget(struct client *client, struct arguments *arguments)
 {
-    static const struct batchget_kind kind = {"batchget", "values", "data", JSON_STRING};
+    static const struct batchget_kind kind = {"values", "data", JSON_STRING};
     return batchget_run(client, arguments, &kind);
 }
 
 int command_cache_batchget(struct client *client, struct arguments *arguments)
 {
-    static const struct batchget_kind kind = {"cache batchget", "cache", "data", JSON_STRING};
+    static const struct batchget_kind kind = {"cache", "data", JSON_STRING};
     return batchget_run(client, arguments, &kind);
 }
 
 int command_atomic_batchget(struct client *client, struct arguments *arguments)
 {
-    static const struct batchget_kind kind = {"atomic batchget", "atomics", "value", JSON_INTEGER};
+    static const struct batchget_kind kind = {"atomics", "value", JSON_INTEGER};
     return batchget_run(client, arguments, &kind);
 }

@@ -201,7 +201,9 @@ int command_call(struct client *client, const struct insic_command *command,
 {
     if (arguments_flag(arguments, "--prefix") || arguments_flag(arguments, "--all"))
         return command_delete_prefix(client, command->path, arguments);
-    struct call call = {.path = command->path, .raw = arguments_flag(arguments, "--raw")};
+    struct call call = {.path = command->path,
+                        .raw = arguments_flag(arguments, "--raw"),
+                        .is_stale = arguments_flag(arguments, "--stale")};
     bool is_read = command->fields[0].name == NULL;
     int error = is_read ? command_take_hold(arguments, &call.hold_ms)
                         : call_body(command, arguments, &call.body);

@@ -2,6 +2,7 @@
  */
 #include "base/error.h"
 #include "insic/command.h"
+#include "insic/copy/report.h"
 #include "insic/copy/run.h"
 #include "insic/text/print.h"
 
@@ -24,7 +25,8 @@ static int copy_command(struct client *client, struct arguments *arguments,
         print_error("Error", "--from must name the configuration of a rescue node");
         error = E_USAGE;
     }
-    return error != 0 ? error : copy_run(&copy, from, client, arguments);
+    error = error != 0 ? error : copy_run(&copy, from, client, arguments);
+    return error == 0 && !copy.is_dry && !copy_report_is_whole(&copy) ? E_CONFLICT : error;
 }
 
 int command_copy_keys(struct client *client, struct arguments *arguments)

@@ -71,13 +71,10 @@ int command_subscribe(struct client *client, struct arguments *arguments)
                     after);
         return E_USAGE;
     }
-    int error = arguments_refuse_flags(arguments, "subscribe", 1, arguments->count);
-    if (error == 0 && arguments->count > LIMIT_TOPICS) {
+    if (arguments->count > LIMIT_TOPICS) {
         print_error("Error", "a subscription has at most %d topics", LIMIT_TOPICS);
         return E_USAGE;
     }
-    if (error != 0)
-        return error;
     for (unsigned i = 0; i < arguments->count; i++)
         topics_check_pattern(arguments->list[i]);
     print_end_on_signals();

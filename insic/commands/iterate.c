@@ -15,18 +15,23 @@
 #include "insic/text/value.h"
 
 #define ITERATE_QUERY_BYTES_MAX (1u << 20)
-#define ITERATE_LIMIT_DEFAULT 100 /* the API's default */
+#define ITERATE_TERMINAL_LIMIT 100
 
 struct iteration {
     const char *path, *prefix;
     uint64_t offset, limit, printed;
     const char *from, *to; /* NULL: no bound */
     const char *detail;    /* the member of each item that --details prints; NULL: none */
-    bool reverse;
+    bool reverse, is_stale;
     bool values;  /* print them, too */
     bool exports; /* print each item as a line of JSON */
     char *after;  /* where the next page begins; NULL: the first page, or no more keys */
 };
+
+uint64_t command_default_limit(void)
+{
+    return isatty(STDOUT_FILENO) ? ITERATE_TERMINAL_LIMIT : UINT64_MAX;
+}
 
 static int iterate_number(uint64_t *out, const char *text, const char *name, uint64_t least)
 {
@@ -42,11 +47,24 @@ static int iterate_number(uint64_t *out, const char *text, const char *name, uin
     return 0;
 }
 
+/* A counter's line has no "key", so that no reader takes it for a value. Its count is a string,
+ * because many readers of JSON round large numbers. */
+static void iterate_export_item(const json_t *item)
+{
+    const json_t *count = json_object_get(item, "value");
+    json_t *counter = nullptr;
+    if (json_is_integer(count))
+        counter = json_pack("{s:O, s:o}", "counter", json_object_get(item, "key"), "count",
+                            json_sprintf("%" JSON_INTEGER_FORMAT, json_integer_value(count)));
+    print_json_value(stdout, counter ? counter : item);
+    putchar('\n');
+    json_decref(counter);
+}
+
 static void iterate_print_item(const struct iteration *iteration, const json_t *item)
 {
     if (iteration->exports) {
-        print_json_value(stdout, item);
-        putchar('\n');
+        iterate_export_item(item);
         return;
     }
     print_json_name(stdout, json_is_string(item) ? item : json_object_get(item, "key"));
@@ -127,6 +145,7 @@ static int iterate_page(struct client *client, struct iteration *iteration)
     CHECK(buf_append_byte(&query, '\0') == 0);
     const struct call call = {.path = iteration->path,
                               .query = (const char *)query.data,
+                              .is_stale = iteration->is_stale,
                               .keep_quiet = iteration->exports};
     int error = client_call(client, &call, &answer);
     buf_fini(&query);
@@ -177,19 +196,20 @@ static int iterate_run(struct client *client, struct arguments *arguments, const
 {
     struct iteration iteration = {.path = path,
                                   .prefix = arguments->list[0],
-                                  .limit = ITERATE_LIMIT_DEFAULT,
+                                  .limit = command_default_limit(),
                                   .from = arguments_flag(arguments, "--from"),
                                   .to = arguments_flag(arguments, "--to"),
                                   .detail = arguments_flag(arguments, "--details") ? detail : NULL,
                                   .reverse = arguments_flag(arguments, "--reverse"),
-                                  .values = arguments_flag(arguments, "--values")};
+                                  .values = arguments_flag(arguments, "--values"),
+                                  .is_stale = arguments_flag(arguments, "--stale")};
     unsigned count = arguments->count;
     if (count > 1 && iterate_number(&iteration.offset, arguments->list[1], "offset", 0) != 0)
         return E_USAGE;
     if (count > 2 && iterate_number(&iteration.limit, arguments->list[2], "limit", 1) != 0)
         return E_USAGE;
     int error = iterate_pages(client, &iteration);
-    if (error == 0 && iteration.after && count < 3)
+    if (error == 0 && iteration.after && count < 3 && !print_failed())
         iterate_note_more(&iteration, command);
     free(iteration.after);
     return error;
@@ -210,16 +230,49 @@ int command_atomic_iterate(struct client *client, struct arguments *arguments)
     return iterate_run(client, arguments, "/atomic/iterate/prefix", "atomic iterate", "index");
 }
 
-int command_export(struct client *client, struct arguments *arguments)
+static int iterate_export(struct client *client, const char *path, const char *prefix)
 {
-    struct iteration iteration = {.path = "/iterate/prefix",
-                                  .prefix = arguments->count > 0 ? arguments->list[0] : "",
-                                  .limit = UINT64_MAX,
-                                  .values = true,
-                                  .exports = true};
+    struct iteration iteration = {
+        .path = path, .prefix = prefix, .limit = UINT64_MAX, .values = true, .exports = true};
     int error = iterate_pages(client, &iteration);
     free(iteration.after);
     return error;
+}
+
+static int iterate_refuse_blobs(struct client *client, const char *prefix)
+{
+    char *query = URL_QUERY("prefix", prefix), *after = nullptr;
+    const struct call call = {.path = "/blobs", .query = query, .keep_quiet = true};
+    json_t *blobs = json_array();
+    int error = command_fetch_page(client, call, 1, blobs, &after);
+    const char *key = json_string_value(json_object_get(json_array_get(blobs, 0), "key"));
+    if (key) {
+        print_error("Error",
+                    "the export lacks the blobs, such as '%s'; save them with 'blob get', and "
+                    "export the rest with --of values and --of atomics",
+                    key);
+        error = E_CONFLICT;
+    }
+    json_decref(blobs);
+    free(after);
+    free(query);
+    return error;
+}
+
+int command_export(struct client *client, struct arguments *arguments)
+{
+    const char *prefix = arguments->count > 0 ? arguments->list[0] : "";
+    const char *of = arguments_flag(arguments, "--of");
+    const bool has_values = !of || strcmp(of, "values") == 0;
+    const bool has_counters = !of || strcmp(of, "atomics") == 0;
+    if (!has_values && !has_counters) {
+        print_error("Error", "--of must be values or atomics, not '%s'", of);
+        return E_USAGE;
+    }
+    int error = has_values ? iterate_export(client, "/iterate/prefix", prefix) : 0;
+    if (error == 0 && has_counters)
+        error = iterate_export(client, "/atomic/iterate/prefix", prefix);
+    return error != 0 || of ? error : iterate_refuse_blobs(client, prefix);
 }
 
 int command_fetch_page(struct client *client, struct call call, uint64_t limit, json_t *rows,

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/amount.h"
 #include "base/check.h"
@@ -18,7 +19,6 @@
 #include "insic/text/terminal.h"
 #include "insic/text/value.h"
 
-#define JOBS_LIMIT_DEFAULT 100
 #define JOBS_VALUE_BYTES_MAX "16384" /* the table shows only the size of a larger value */
 #define JOBS_VALUE_WIDTH 40          /* in the table, in characters */
 #define JOBS_ERROR_WIDTH 72
@@ -59,14 +59,14 @@ static void jobs_shorten(json_t *item, const char *member, size_t width, bool la
 }
 
 /* A command's stderr ends with its reason. A library's error begins with it, and ends with the
- * indented frames of a stack. */
+ * indented frames of a stack, or with its causes. */
 static void jobs_shorten_error(json_t *item)
 {
     struct slice text = jobs_bytes(item, "error");
     const char *bytes = text.data;
     const char *last = text.len > 0 ? memrchr(bytes, '\n', text.len - 1) : NULL;
     bool ends_with_frame = last && (last[1] == ' ' || last[1] == '\t');
-    if (ends_with_frame) {
+    if (ends_with_frame || (last && strstr(bytes, "\nCaused by: "))) {
         const char *end = memchr(bytes, '\n', text.len);
         json_object_set_new(item, "error", json_sprintf("%.*s...", (int)(end - bytes), bytes));
     }
@@ -94,20 +94,23 @@ static void jobs_describe(json_t *item)
     json_object_set_new(item, "value", json_sprintf("(%s)", size));
 }
 
-int jobs_fetch(struct client *client, struct call call, uint64_t limit,
-               void (*prepare)(json_t *row), json_t *rows, bool *out_has_more)
+/* Adds up to `limit` items of a list to the empty rows. *after is as for command_fetch_page. */
+static int jobs_fetch(struct client *client, struct call call, uint64_t limit,
+                      void (*prepare)(json_t *row), json_t *rows, char **after)
 {
-    char *after = NULL;
     int error;
     do {
         size_t done = json_array_size(rows);
-        error = command_fetch_page(client, call, limit - done, rows, &after);
+        error = command_fetch_page(client, call, limit - done, rows, after);
         for (; done < json_array_size(rows); done++) /* now, so that only short values are kept */
             prepare(json_array_get(rows, done));
-    } while (error == 0 && after && json_array_size(rows) < limit && !print_failed());
-    *out_has_more = after && json_array_size(rows) >= limit;
-    free(after);
+    } while (error == 0 && *after && json_array_size(rows) < limit && !print_failed());
     return error;
+}
+
+void jobs_note_more(const char *noun, uint64_t limit)
+{
+    print_error("Note", "more %s follow; --limit shows more than %" PRIu64, noun, limit);
 }
 
 void jobs_summarize(json_t *item)
@@ -121,19 +124,41 @@ void jobs_summarize(json_t *item)
     jobs_shorten_error(item);
 }
 
-/* Prints up to `limit` of the jobs that a call lists. */
-static int jobs_print_table(struct client *client, struct call call, uint64_t limit,
-                            const char *const *members, const char *const *titles)
+/* A long list is printed page by page, so it has all columns: a later page may need any of them. */
+int jobs_print_table(struct client *client, struct call call, uint64_t limit,
+                     const struct jobs_table *table)
 {
-    json_t *rows = json_array();
-    bool has_more;
-    int error = jobs_fetch(client, call, limit, jobs_summarize, rows, &has_more);
-    if (error == 0 && !client->options->json)
-        print_table_sparse(stdout, rows, members, titles, JOBS_FIXED_COLUMNS, "-");
-    if (has_more)
-        print_error("Note", "more jobs follow; --limit shows more than %" PRIu64, limit);
-    json_decref(rows);
+    char *after = nullptr;
+    uint64_t printed = 0;
+    bool continues;
+    int error;
+    do {
+        json_t *rows = json_array();
+        error = jobs_fetch(client, call, MIN(limit - printed, LIMIT_SCAN_ITEMS), table->prepare,
+                           rows, &after);
+        continues = after && printed + json_array_size(rows) < limit && !print_failed();
+        const bool prints = error == 0 && !client->options->json;
+        if (prints && printed == 0) {
+            print_table_sparse(stdout, rows, table->members, table->titles,
+                               continues ? SIZE_MAX : table->fixed, "-");
+        } else if (prints) {
+            print_fill_rows(rows, table->members, "-");
+            print_rows(stdout, rows, table->members, table->titles);
+        }
+        printed += json_array_size(rows);
+        json_decref(rows);
+    } while (continues);
+    if (after && printed == limit)
+        jobs_note_more(table->noun, limit);
+    free(after);
     return error;
+}
+
+static int jobs_print_jobs(struct client *client, struct call call, uint64_t limit,
+                           const char *const *members, const char *const *titles)
+{
+    const struct jobs_table table = {members, titles, JOBS_FIXED_COLUMNS, jobs_summarize, "jobs"};
+    return jobs_print_table(client, call, limit, &table);
 }
 
 static int jobs_print_list(struct client *client, const char *key, const char *state,
@@ -148,7 +173,7 @@ static int jobs_print_list(struct client *client, const char *key, const char *s
     char *query = URL_QUERY("key", key, "state", state, "order_key", order_key, "max_bytes",
                             client->options->json ? NULL : JOBS_VALUE_BYTES_MAX);
     const struct call call = {.path = "/queue/items", .query = query};
-    int error = jobs_print_table(client, call, limit, members, titles);
+    int error = jobs_print_jobs(client, call, limit, members, titles);
     free(query);
     return error;
 }
@@ -229,7 +254,7 @@ int jobs_take_limit(const struct arguments *arguments, uint64_t *out)
 {
     json_t *number;
     int error = arguments_flag_number(arguments, "--limit", &number);
-    *out = number ? (uint64_t)json_integer_value(number) : JOBS_LIMIT_DEFAULT;
+    *out = number ? (uint64_t)json_integer_value(number) : command_default_limit();
     json_decref(number);
     if (*out > 0)
         return error;
@@ -243,8 +268,7 @@ int command_queue_items(struct client *client, struct arguments *arguments)
     bool raw = arguments_flag(arguments, "--raw"), has_job = arguments->count > 1;
     const char *order_key = arguments_flag(arguments, "--order-key"), *wrong = NULL;
     uint64_t limit;
-    if (arguments_refuse_flags(arguments, "queue items", 1, arguments->count) != 0 ||
-        jobs_take_limit(arguments, &limit) != 0)
+    if (jobs_take_limit(arguments, &limit) != 0)
         return E_USAGE;
     if (has_job && (state || order_key || arguments_flag(arguments, "--limit")))
         wrong = "--state, --order-key and --limit are for a list, not for one job";
@@ -269,7 +293,7 @@ static int jobs_print_of_batch(struct client *client, const struct arguments *ar
         return E_USAGE;
     char *query = URL_QUERY("key", arguments->list[0]);
     call.query = query;
-    int error = jobs_print_table(client, call, limit, members, titles);
+    int error = jobs_print_jobs(client, call, limit, members, titles);
     free(query);
     return error;
 }
@@ -443,45 +467,66 @@ static void jobs_point_to_dead_letters(const struct jobs_change *change)
     json_decref(refusal);
 }
 
+/* Returns E_CONFLICT after reporting each kind of job that the change has not reached. */
+static int jobs_report_rest(const struct jobs_change *change, uint64_t named)
+{
+    const bool leaves_held = (change->delayed > 0 || change->leased > 0) && !jobs_stay(change);
+    if (leaves_held)
+        print_error("Conflict",
+                    "%" JSON_INTEGER_FORMAT " delayed and %" JSON_INTEGER_FORMAT
+                    " leased jobs stay in '%s'; name them to move them",
+                    change->delayed, change->leased, change->key);
+    if (change->blocked > 0)
+        print_error("Conflict", "%" PRIu64 " blocked jobs stay in '%s'", change->blocked,
+                    change->key);
+    if (change->first_skipped[0])
+        print_error("Conflict",
+                    "jobs without FROM stay in '%s', such as %s; use 'queue move' for them",
+                    change->key, change->first_skipped);
+    else if (change->done < named)
+        print_error("Conflict", "queue '%s' %s %" PRIu64 " of the jobs", change->key,
+                    jobs_stay(change) ? "has no delay or lease for" : "does not have",
+                    named - change->done);
+    return leaves_held || change->blocked > 0 || change->first_skipped[0] || change->done < named
+               ? E_CONFLICT
+               : 0;
+}
+
+/* The arguments from `first` on in a new array, each only once, as the server counts them. */
+static json_t *jobs_take_named(const struct arguments *arguments, unsigned first)
+{
+    json_t *jobs = json_array(), *seen = json_object();
+    for (unsigned i = first; i < arguments->count; i++) {
+        if (!json_object_get(seen, arguments->list[i]))
+            CHECK(json_array_append_new(jobs, json_string(arguments->list[i])) == 0);
+        CHECK(json_object_set_new(seen, arguments->list[i], json_true()) == 0);
+    }
+    json_decref(seen);
+    return jobs;
+}
+
 /* The arguments from first_job on are jobs. */
 static int jobs_change(struct jobs_change change, const struct arguments *arguments,
-                       const char *name, unsigned first_job)
+                       unsigned first_job)
 {
-    json_t *jobs;
-    if (arguments_refuse_flags(arguments, name, 1, first_job) != 0 ||
-        arguments_texts(arguments, name, first_job, arguments->count, &jobs) != 0)
-        return E_USAGE;
+    json_t *jobs = jobs_take_named(arguments, first_job);
     size_t named = json_array_size(jobs);
     int error = named > 0 ? jobs_send_named(&change, jobs) : jobs_move_all(&change);
     const char *noun = change.done == 1 ? "job" : "jobs";
     const char *verb = jobs_stay(&change) ? "made ready" : change.counted;
     json_decref(jobs);
+    /* Also after a refusal: the ordinary jobs of a queue have no origin. */
+    const bool finds_no_letter =
+        change.is_retry && change.done == 0 && (error == 0 || error == E_NOT_FOUND);
+    error = error != 0 ? error : jobs_report_rest(&change, named);
     if (error != 0 && change.done > 0)
         print_note("%" PRIu64 " %s %s before the error.", change.done, noun, verb);
     if (error == 0 && !change.client->options->json)
         printf("OK (%" PRIu64 " %s %s)\n", change.done, noun, verb);
-    if (error == 0 && (change.delayed > 0 || change.leased > 0) && !jobs_stay(&change))
-        print_error("Warning",
-                    "only ready jobs have moved: %" JSON_INTEGER_FORMAT
-                    " delayed and %" JSON_INTEGER_FORMAT " leased ones stay in '%s'",
-                    change.delayed, change.leased, change.key);
-    if (error == 0 && change.blocked > 0)
-        print_error("Warning", "%" PRIu64 " blocked jobs stay in '%s'", change.blocked, change.key);
-    if (error == 0 && change.first_skipped[0])
-        print_error("Warning",
-                    "jobs without FROM stay in '%s', such as %s; use 'queue move' for them",
-                    change.key, change.first_skipped);
-    else if (error == 0 && change.done < named && jobs_stay(&change))
-        print_error("Warning", "queue '%s' has no delay or lease for %" PRIu64 " of the jobs",
-                    change.key, named - change.done);
-    else if (error == 0 && change.done < named)
-        print_error("Warning", "queue '%s' does not have %" PRIu64 " of the jobs", change.key,
-                    named - change.done);
-    if (error == 0 && change.done > 0 && jobs_stay(&change))
+    if (change.done > 0 && jobs_stay(&change))
         jobs_warn_of_pauses(change.client, change.key, arguments->list + first_job,
-                            (unsigned)named);
-    /* Also after a refusal: the ordinary jobs of a queue have no origin. */
-    if (change.is_retry && change.done == 0 && (error == 0 || error == E_NOT_FOUND))
+                            arguments->count - first_job);
+    if (finds_no_letter)
         jobs_point_to_dead_letters(&change);
     return error;
 }
@@ -490,26 +535,26 @@ int command_queue_retry(struct client *client, struct arguments *arguments)
 {
     const struct jobs_change change = {client, "/queue/move", "moved", .key = arguments->list[0],
                                        .is_retry = true};
-    return jobs_change(change, arguments, "queue retry", 1);
+    return jobs_change(change, arguments, 1);
 }
 
 int command_queue_move(struct client *client, struct arguments *arguments)
 {
     const struct jobs_change change = {client, "/queue/move", "moved", .key = arguments->list[0],
                                        .to = arguments->list[1]};
-    return jobs_change(change, arguments, "queue move", 2);
+    return jobs_change(change, arguments, 2);
 }
 
 int command_queue_now(struct client *client, struct arguments *arguments)
 {
     const struct jobs_change change = {client, "/queue/move", "moved", .key = arguments->list[0],
                                        .to = arguments->list[0]};
-    return jobs_change(change, arguments, "queue now", 1);
+    return jobs_change(change, arguments, 1);
 }
 
 int command_queue_remove(struct client *client, struct arguments *arguments)
 {
     const struct jobs_change change = {client, "/queue/remove", "removed",
                                        .key = arguments->list[0]};
-    return jobs_change(change, arguments, "queue remove", 1);
+    return jobs_change(change, arguments, 1);
 }

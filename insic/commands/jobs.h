@@ -6,10 +6,19 @@
 
 int jobs_take_limit(const struct arguments *arguments, uint64_t *out); /* --limit; E_USAGE */
 
-/* Adds up to `limit` items of a list to the empty rows, and calls `prepare` for each. Returns an
- * error like client_call. */
-int jobs_fetch(struct client *client, struct call call, uint64_t limit,
-               void (*prepare)(json_t *row), json_t *rows, bool *out_has_more);
+struct jobs_table {
+    const char *const *members, *const *titles; /* as for print_table_sparse */
+    size_t fixed;
+    void (*prepare)(json_t *row); /* turns the members of a row into short texts */
+    const char *noun;             /* "jobs" */
+};
+
+/* Prints up to `limit` items of a list, and notes if more follow. Returns an error like
+ * client_call. */
+int jobs_print_table(struct client *client, struct call call, uint64_t limit,
+                     const struct jobs_table *table);
+
+void jobs_note_more(const char *noun, uint64_t limit);
 
 /* Turns the members of an item into short texts for a table. */
 void jobs_summarize(json_t *item);

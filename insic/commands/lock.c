@@ -230,7 +230,7 @@ int command_lock(struct client *client, struct arguments *arguments)
     char host[65] = "";
     uint64_t wait_ms = 0;
     uint32_t random;
-    if (arguments_check_command(arguments, "lock") != 0)
+    if (arguments_check_command(arguments) != 0)
         return E_USAGE;
     if (arguments_flag_duration(arguments, "--ttl", LEASE_TTL_MIN_MS, LOCK_TTL_MAX_MS,
                                 "from 1s to 24h", &lock.lease.ttl_ms) != 0 ||

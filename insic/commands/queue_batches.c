@@ -9,8 +9,6 @@
 int command_queue_batch_new(struct client *client, struct arguments *arguments)
 {
     const char *key = arguments->list[0], *then = arguments->list[1];
-    if (arguments_refuse_flags(arguments, "queue batch new", 1, arguments->count) != 0)
-        return E_USAGE;
     struct call call = {.path = "/queue/batch/new",
                         .body = json_pack("{s:s, s:s}", "key", key, "then", then)};
     int error = command_add_duration(arguments, "--seal-after", call.body, "seal_after");
@@ -27,10 +25,11 @@ int command_queue_batch_cancel(struct client *client, struct arguments *argument
                               .body = json_pack("{s:s}", "key", arguments->list[0])};
     json_t *answer = NULL;
     int error = client_call(client, &call, &answer);
-    if (error == 0 && !client->options->json) {
+    if (json_is_false(json_object_get(answer, "cancelled"))) {
+        print_error("Conflict", "the batch had already ended, so it was not cancelled");
+        error = E_CONFLICT;
+    } else if (error == 0 && !client->options->json) {
         puts("OK");
-        if (json_is_false(json_object_get(answer, "cancelled")))
-            print_error("Note", "the batch had already ended, so it was not cancelled");
     }
     json_decref(answer);
     return error;

@@ -1,5 +1,4 @@
 /* queue_runs.c - the commands that list the past runs of a queue, and push a job again. */
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -71,58 +70,67 @@ static void runs_summarize(json_t *run)
     jobs_summarize(run);
 }
 
-static void runs_print_table(json_t *runs)
+static int runs_print_table(struct client *client, struct call call, uint64_t limit)
 {
     static const char *const members[] = {"job",      "outcome", "attempt", "ended", "held",
                                           "consumer", "value",   "error",   NULL};
     static const char *const titles[] = {"JOB",      "OUTCOME", "ATTEMPT", "ENDED", "HELD",
                                          "CONSUMER", "VALUE",   "ERROR",   NULL};
-    print_table_sparse(stdout, runs, members, titles, RUNS_FIXED_COLUMNS, "-");
+    const struct jobs_table table = {members, titles, RUNS_FIXED_COLUMNS, runs_summarize, "runs"};
+    return jobs_print_table(client, call, limit, &table);
 }
 
 /* The runs of one job. What was pushed is the same in all, so it comes first, and once. */
-static void runs_print_story(json_t *runs)
+static int runs_print_story(struct client *client, struct call call, uint64_t limit,
+                            uint64_t *out_count)
 {
     static const char *const pushed[] = {"job",     "age",   "priority", "order_key",
                                          "headers", "value", "preview",  NULL};
     static const char *const members[] = {"outcome",  "attempt", "ended", "held",
                                           "consumer", "error",   NULL};
-    for (size_t i = 0; i < json_array_size(runs); i++) {
-        json_t *run = json_array_get(runs, i);
-        if (i == 0)
-            jobs_print_members(run, pushed);
-        putchar('\n');
-        jobs_print_members(run, members);
-    }
+    char *after = nullptr;
+    int error;
+    do {
+        json_t *runs = json_array();
+        error = command_fetch_page(client, call, limit - *out_count, runs, &after);
+        for (size_t i = 0; !client->options->json && i < json_array_size(runs); i++) {
+            json_t *run = json_array_get(runs, i);
+            runs_describe(run);
+            if (*out_count + i == 0)
+                jobs_print_members(run, pushed);
+            putchar('\n');
+            jobs_print_members(run, members);
+        }
+        *out_count += json_array_size(runs);
+        json_decref(runs);
+    } while (after && *out_count < limit && !print_failed());
+    if (after && *out_count == limit)
+        jobs_note_more("runs", limit);
+    free(after);
+    return error;
 }
 
 int command_queue_runs(struct client *client, struct arguments *arguments)
 {
     const char *key = arguments->list[0], *job = arguments->count > 1 ? arguments->list[1] : NULL;
     uint64_t limit;
-    if (arguments_refuse_flags(arguments, "queue runs", 1, arguments->count) != 0 ||
-        jobs_take_limit(arguments, &limit) != 0)
+    if (jobs_take_limit(arguments, &limit) != 0)
         return E_USAGE;
     char *query = URL_QUERY("key", key, "job", job);
     const struct call call = {.path = "/queue/runs", .query = query};
-    json_t *runs = json_array(), *page = NULL;
-    bool has_more;
+    json_t *page = NULL;
+    uint64_t count = 0;
     int error =
-        jobs_fetch(client, call, limit, job ? runs_describe : runs_summarize, runs, &has_more);
-    if (error == 0 && !client->options->json) {
-        (job ? runs_print_story : runs_print_table)(runs);
+        job ? runs_print_story(client, call, limit, &count) : runs_print_table(client, call, limit);
+    if (error == 0 && !client->options->json)
         error = runs_fetch_newest(client, key, job, &page);
-    }
-    if (has_more)
-        print_error("Note", "more runs follow; --limit shows more than %" PRIu64, limit);
-    if (error == 0 && job && json_array_size(runs) == 0) {
+    if (error == 0 && job && count == 0) {
         print_error("Error", "queue '%s' has no run of job '%s'", key, job);
         error = E_NOT_FOUND;
     }
     if (page)
         runs_report_oldest(client, key, page);
     json_decref(page);
-    json_decref(runs);
     free(query);
     return error;
 }

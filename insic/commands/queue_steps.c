@@ -120,8 +120,7 @@ int command_queue_signal(struct client *client, struct arguments *arguments)
         print_error("Error", "--order-key must not be empty");
         return E_USAGE;
     }
-    int error = arguments_refuse_flags(arguments, "queue signal", 1, name_at + 1);
-    error = error != 0 ? error : steps_take_value(arguments, name_at + 1, &value);
+    int error = steps_take_value(arguments, name_at + 1, &value);
     if (error != 0)
         return error;
     json_t *signal = json_pack("{s:s, s:s, s:o, s:s*}", "key", arguments->list[0], "signal",

@@ -34,8 +34,7 @@ static int test_check_usage(const struct options *options, const struct argument
     }
     if (arguments->count == 0 || arguments->plain_from == 0)
         return 0;
-    if (arguments_refuse_flags(arguments, "test", 0, 1) == 0)
-        print_error("Error", "put '--' before the command");
+    print_error("Error", "put '--' before the command");
     return E_USAGE;
 }
 
@@ -64,7 +63,8 @@ static int test_add_tenant(const struct temporary_node *node, json_t *variables)
         .endpoint = endpoint, .key = node->token, .timeout_ms = TEST_REQUEST_MS};
     struct client client;
     json_t *answer = NULL;
-    int error = client_open(&client, &options, true);
+    int error = client_init(&client, &options);
+    error = error != 0 ? error : client_open(&client, true);
     if (error == 0) {
         const struct call call = {.path = "/admin/api/create",
                                   .body = json_pack("{s:s}", "key_name", "test")};

@@ -267,9 +267,8 @@ static int undo_copy(struct undo *undo)
         (void)undo_report(undo, temporary_node_check(&undo->node));
         return E_IO;
     }
-    return !copy.is_plan && undo->target->options->exit_codes && !copy_report_is_whole(&copy)
-               ? E_CONFLICT
-               : 0;
+    const bool tells = !copy.is_dry || (!copy.is_plan && undo->target->options->exit_codes);
+    return tells && !copy_report_is_whole(&copy) ? E_CONFLICT : 0;
 }
 
 static int undo_run(struct undo *undo)

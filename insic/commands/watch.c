@@ -205,7 +205,7 @@ static int watch_take_arguments(struct watch *watch, const struct arguments *arg
 {
     const char *after = arguments_flag(arguments, "--after");
     uint64_t index = 0;
-    if (arguments->count > 1 && arguments_check_command(arguments, "watch") != 0)
+    if (arguments->count > 1 && arguments_check_command(arguments) != 0)
         return E_USAGE;
     if (after && !json_text_u64(slice_text(after), &index)) {
         print_error("Error", "--after must be an index such as 42, not '%s'", after);

@@ -51,8 +51,6 @@ static int work_check_delivery(const struct arguments *arguments)
 {
     const bool posts = arguments_flag(arguments, "--post") != NULL;
     const char *problem = NULL;
-    if (posts && arguments_refuse_flags(arguments, "work", 0, arguments->count) != 0)
-        return E_USAGE;
     if (posts && arguments->count > 1)
         problem = "--post takes one queue, and no command; quote the line of a --post-header";
     else if (posts && arguments_flag(arguments, "--newline"))
@@ -62,7 +60,7 @@ static int work_check_delivery(const struct arguments *arguments)
     else if (!posts && arguments->plain_from > 1 && strstr(arguments->list[1], "://"))
         problem = "put --post before the URL";
     else
-        return posts ? 0 : arguments_check_command(arguments, "work");
+        return posts ? 0 : arguments_check_command(arguments);
     print_error("Error", "%s", problem);
     return E_USAGE;
 }

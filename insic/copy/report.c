@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/buf.h"
 #include "base/check.h"
 #include "insic/text/print.h"
 #include "insic/text/terminal.h"
@@ -134,7 +135,8 @@ bool copy_report_is_empty(const struct copy *copy)
 bool copy_report_is_whole(const struct copy *copy)
 {
     return copy->differing[COPY_KEPT] == 0 && copy->differing_queues == 0 &&
-           copy->cache_left_out == 0;
+           copy->cache_left_out == 0 && copy->plain_parts == 0 && !copy->lacks_batches &&
+           !copy->has_other_limits;
 }
 
 static void report_print_json(const struct copy *copy)
@@ -205,33 +207,39 @@ static void report_advise(const struct copy *copy)
         copy->is_undo ? "--until now" : "the present index");
 }
 
-/* Continues the sentence of the verdict. Returns the words before its next part. */
-static const char *report_print_flaw(const char *lead, uint64_t count, const char *one,
-                                     const char *many)
+/* Continues the sentence of the verdict. one: the words for a count of 1. */
+static void report_add_flaw(struct buf *text, uint64_t count, const char *one, const char *many)
 {
     if (count == 0)
-        return lead;
-    printf("%s%" PRIu64 " %s", lead, count, count == 1 ? one : many);
-    return ", and ";
+        return;
+    buf_append_text(text, text->len > 0 ? ", and " : "");
+    if (count == 1)
+        buf_append_text(text, one);
+    else
+        buf_printf(text, "%" PRIu64 " %s", count, many);
 }
 
-static void report_print_verdict(const struct copy *copy)
+static void report_print_flaws(const struct copy *copy)
 {
-    if (!copy_report_is_whole(copy)) {
-        const char *lead = copy->is_dry ? "After the copy, " : "Done, but ";
-        lead = report_print_flaw(lead, copy->differing[COPY_KEPT],
-                                 "kept key differs from the old state",
-                                 "kept keys differ from the old state");
-        lead = report_print_flaw(lead, copy->differing_queues, "queue has other settings",
-                                 "queues have other settings");
-        (void)report_print_flaw(lead, copy->cache_left_out, "cache entry is missing",
-                                "cache entries are missing");
-        putchar('\n');
-    } else if (!copy->is_dry) {
-        puts(copy->is_undo && !report_has_writes(copy) ? "Nothing was brought back" : "OK");
-    }
-    if (copy->is_dry && !copy->is_plan)
-        puts("Dry run: nothing was copied");
+    struct buf text;
+    buf_init(&text, SIZE_MAX);
+    report_add_flaw(&text, copy->differing[COPY_KEPT], "1 kept key differs from the old state",
+                    "kept keys differ from the old state");
+    report_add_flaw(&text, copy->differing_queues, "1 queue has other settings",
+                    "queues have other settings");
+    report_add_flaw(&text, copy->cache_left_out, "1 cache entry is missing",
+                    "cache entries are missing");
+    report_add_flaw(&text, copy->plain_parts, "1 job has lost its batch",
+                    "jobs have lost their batches");
+    report_add_flaw(&text, copy->lacks_batches, "the batches are missing", "");
+    report_add_flaw(&text, copy->has_other_limits, "the scope has other limits", "");
+    CHECK(buf_append_byte(&text, '\0') == 0);
+    if (!copy->is_dry)
+        print_error("Conflict", "the %s has ended, but %s", copy_verb(copy),
+                    (const char *)text.data);
+    else if (!copy->is_json)
+        printf("After the copy, %s\n", (const char *)text.data);
+    buf_fini(&text);
 }
 
 void copy_report_end(const struct copy *copy, int error)
@@ -242,8 +250,14 @@ void copy_report_end(const struct copy *copy, int error)
     (copy->is_json ? report_print_json : report_print_text)(copy);
     if (error != 0 && !copy->is_dry)
         print_note("The copy is not complete. Remove the cause, and run the same command again.");
-    if (error != 0 || copy->is_json)
+    if (error != 0)
         return;
-    report_advise(copy);
-    report_print_verdict(copy);
+    if (!copy->is_json)
+        report_advise(copy);
+    if (!copy_report_is_whole(copy))
+        report_print_flaws(copy);
+    else if (!copy->is_dry && !copy->is_json)
+        puts(copy->is_undo && !report_has_writes(copy) ? "Nothing was brought back" : "OK");
+    if (copy->is_dry && !copy->is_plan && !copy->is_json)
+        puts("Dry run: nothing was copied");
 }

@@ -10,7 +10,8 @@ void copy_report_state(uint64_t before, const char *date);
 void copy_report_key(struct copy *copy, enum copy_kind kind, enum copy_outcome outcome,
                      const json_t *row, const json_t *present);
 
-/* Prints the counts, and the verdict. error: that of the copy. */
+/* Prints the counts, and the verdict, which is an error unless all is whole or the run is dry.
+ * error: that of the copy. */
 void copy_report_end(const struct copy *copy, int error);
 
 bool copy_report_is_empty(const struct copy *copy); /* nothing was counted */

@@ -125,9 +125,6 @@ int copy_check_arguments(const struct copy *copy, const struct arguments *argume
         print_error("Error", "--except needs --api-keys");
         return E_USAGE;
     }
-    if (copy->subject == COPY_OF_KEYS &&
-        arguments_refuse_flags(arguments, copy->is_undo ? "undo keys" : "copy keys", 0, 1) != 0)
-        return E_USAGE;
     return copy_check_scope_name(copy->subject == COPY_OF_TENANT
                                      ? arguments->list[0]
                                      : arguments_flag(arguments, "--scope"));
@@ -158,7 +155,8 @@ int copy_run(struct copy *copy, const char *from, struct client *target,
     target->options = &quiet;
     copy->is_json = given->json;
     copy->is_again = arguments_flag(arguments, "--again");
-    int error = client_open(&source, &of_source, true);
+    int error = client_init(&source, &of_source);
+    error = error != 0 ? error : client_open(&source, true);
     error = error != 0 ? error : copy_open(copy, &source, target);
     error = error != 0 ? error : copy_run_subject(copy, arguments);
     print_progress_end();

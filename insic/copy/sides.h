@@ -57,6 +57,8 @@ struct copy {
     struct copy_count counts[COPY_KINDS];
     uint64_t differing[COPY_OUTCOMES]; /* keys, by their outcome */
     uint64_t differing_queues;         /* queues that keep other settings */
+    bool has_other_limits;             /* the new scope keeps limits that differ */
+    bool lacks_batches;                /* the tenant has batches, which are never copied */
     uint64_t cache_left_out;
     uint64_t plain_parts;        /* copied jobs that were parts of batches */
     uint64_t reverted_schedules; /* overwritten values of the libraries' schedules */

@@ -82,13 +82,14 @@ static int copy_tenant_find(struct copy *copy, json_t *limits)
     return E_CONFLICT;
 }
 
-static void copy_tenant_warn_of_batches(const struct copy *copy)
+static void copy_tenant_warn_of_batches(struct copy *copy)
 {
     json_t *answer = NULL, *refusal = NULL;
     const struct call call = {
         .path = "/queue/batch/list", .query = "?limit=1", .refusal = &refusal};
     (void)client_call(copy->source.client, &call, &answer);
     const json_t *first = json_array_get(json_object_get(answer, "data"), 0);
+    copy->lacks_batches = first;
     if (first)
         print_error("Warning",
                     "the tenant's batches, such as '%s', are not copied; those that had not ended "
@@ -137,9 +138,8 @@ static int copy_tenant_limits(struct copy *copy, json_t *limits)
         CHECK(json_object_set_new(body, "scope", json_string(copy->target.scope)) == 0);
         error = copy_call_as_root(&copy->target,
                                   (struct call){.path = "/admin/limits", .body = body}, NULL);
-    } else if (error == 0 && !json_equal(limits, present)) {
-        print_error("Warning", "the scope keeps its present limits, which differ from the rescue "
-                               "node's");
+    } else if (error == 0) {
+        copy->has_other_limits = !json_equal(limits, present);
     }
     json_decref(present);
     return error;

@@ -22,17 +22,20 @@
 
 /* ---- opening ---- */
 
-/* With an http endpoint and a token, insic must not fail because of some cluster.yaml. */
-static bool client_needs_config(const struct options *options)
+/* insic must not fail because of some cluster.yaml, unless that may have its token or its CA. */
+static bool client_needs_config(const struct client *client)
 {
-    bool plain = options->endpoint && !strcasestr(options->endpoint, "https://");
-    return options->root || options->config || !plain;
+    const struct endpoints *endpoints = &client->endpoints;
+    bool needs = client->options->root || client->options->config || endpoints->count == 0;
+    for (unsigned i = 0; i < endpoints->count && !endpoints->ca; i++)
+        needs |= strncasecmp(endpoints->urls[i], "https:", strlen("https:")) == 0;
+    return needs;
 }
 
 static int client_read_config(struct client *client)
 {
     const struct options *options = client->options;
-    if (!client_needs_config(options))
+    if (!client_needs_config(client))
         return 0;
     if (input_read_config(&client->config, &client->configured, options) != 0)
         return E_INVALID;
@@ -53,13 +56,18 @@ static int client_open_http(struct client *client)
     struct http_options http = {.skip_verify = config->client_skip_verify,
                                 .lookup_ms = lookup_ms,
                                 .timeout_ms = timeout_ms};
-    if (client->configured && config->tls.enabled && !config->client_skip_verify) {
+    if (client->endpoints.ca) {
+        http.ca = client->endpoints.ca;
+        http.ca_only = true;
+        http.skip_verify = false;
+    } else if (client->configured && config->tls.enabled && !config->client_skip_verify) {
         http.ca = config->tls.ca.path;
         http.ca_only = !client->options->endpoint;
-        if (access(http.ca, R_OK) != 0) {
-            print_error("Error", "cannot read tls.ca (%s): %s", http.ca, strerror(errno));
-            return E_INVALID;
-        }
+    }
+    if (http.ca && access(http.ca, R_OK) != 0) {
+        print_error("Error", "cannot read %s (%s): %s",
+                    client->endpoints.ca ? "the URL's ca" : "tls.ca", http.ca, strerror(errno));
+        return E_INVALID;
     }
     client->http = http_new(&http);
     client->probe = probe_new(&client->targets, CLIENT_API "/readyz", &http);
@@ -85,14 +93,21 @@ static int client_check_target(struct client *client)
     return E_PEER_DOWN;
 }
 
-int client_open(struct client *client, const struct options *options, bool needs_token)
+int client_init(struct client *client, const struct options *options)
 {
     *client = (struct client){.options = options};
+    return options->endpoint ? endpoints_parse(&client->endpoints, options->endpoint) : 0;
+}
+
+int client_open(struct client *client, bool needs_token)
+{
+    const struct options *options = client->options;
     int error = client_read_config(client);
     const struct config *config = client->configured ? &client->config : NULL;
-    error = error != 0 ? error : targets_choose(&client->targets, options, config);
+    error =
+        error != 0 ? error : targets_choose(&client->targets, options, &client->endpoints, config);
     if (error == 0 && needs_token)
-        error = target_token(client->token, options, config, getenv("INSI_API_KEY"));
+        error = target_token(client->token, options, &client->endpoints, config);
     error = error != 0 ? error : client_open_http(client);
     return error != 0 || !needs_token ? error : client_check_target(client);
 }
@@ -102,6 +117,7 @@ void client_close(struct client *client)
     probe_free(&client->probe);
     http_free(&client->http);
     targets_fini(&client->targets);
+    endpoints_fini(&client->endpoints);
     config_fini(&client->config);
     explicit_bzero(client->token, sizeof(client->token));
 }

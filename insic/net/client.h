@@ -28,6 +28,7 @@ struct client {
     const struct options *options;
     struct config config; /* all zero if there is none */
     bool configured;
+    struct endpoints endpoints; /* all zero without --endpoint */
     struct targets targets;
     unsigned first; /* the server to ask first: it responded last */
     char token[TARGET_TOKEN_BYTES];
@@ -41,9 +42,12 @@ struct client {
     char problem[CLIENT_PROBLEM_BYTES];
 };
 
+/* Reads --endpoint. Returns E_USAGE after reporting the error. Call client_close in every case. */
+int client_init(struct client *client, const struct options *options);
+
 /* Reads the configuration and the token, as far as the flags need them. Returns E_USAGE, E_INVALID,
- * E_IO or E_PEER_DOWN after reporting the error. Call client_close in every case. */
-int client_open(struct client *client, const struct options *options, bool needs_token);
+ * E_IO or E_PEER_DOWN after reporting the error. */
+int client_open(struct client *client, bool needs_token);
 void client_close(struct client *client);
 
 /* Closes all connections. Call it before a fork. */
@@ -77,6 +81,7 @@ struct call {
     bool may_abandon; /* the call leaves a failed server even without a key; the caller recovers */
     bool is_urgent;   /* the caller soon tries again, so the call waits for nothing but responses */
     bool is_read;     /* the call has a body, but any server may get it again without harm */
+    bool is_stale;    /* a read that the node answers from its own state */
     bool is_leased;   /* a pop with a lease, which takes an idempotency key */
     bool raw;         /* print the member without a newline */
     bool is_text;     /* the response is text: a JSON string in *out, never printed */

@@ -27,6 +27,7 @@ struct failover {
     struct client *client;
     const struct call *call;
     const struct buf *body;
+    char *query;
     char key[2 * CLIENT_NAME_BYTES + 1];   /* "": the call takes none */
     char slot[2 * CLIENT_NAME_BYTES + 22]; /* "<name>:<number>"; "": the call takes none */
     uint64_t begin_ms, timeout_ms, deadline_ms;
@@ -293,7 +294,7 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
     CHECK((size_t)snprintf(path, sizeof(path), CLIENT_API "%s", call->path) < sizeof(path));
     struct http_request request = {.target = attempt->target,
                                    .path = path,
-                                   .query = call->query ? call->query : "",
+                                   .query = failover->query,
                                    .token = call->token ? call->token : client->token,
                                    .method = call->method,
                                    .header = call->header,
@@ -581,6 +582,9 @@ void failover_send(struct client *client, const struct call *call, const struct 
                    struct failover_round *round)
 {
     struct failover failover = {.client = client, .call = call, .body = body};
+    const char *query = call->query ? call->query : "";
+    const char *stale = query[0] ? "&consistency=stale" : "?consistency=stale";
+    CHECK(asprintf(&failover.query, "%s%s", query, call->is_stale ? stale : "") >= 0);
     failover.begin_ms = clock_boot_ms();
     failover.timeout_ms = call->timeout_ms ? call->timeout_ms : client->options->timeout_ms;
     failover.deadline_ms =
@@ -597,6 +601,7 @@ void failover_send(struct client *client, const struct call *call, const struct 
     if (failover_slot_is_refused(&failover, round->counts)) /* no response was lost */
         failover_replace_slot(&failover, round);
     http_leave_line(client->http);
+    free(failover.query);
 }
 
 bool failover_find_reason(struct client *client, const struct client_attempt *attempts,

@@ -15,8 +15,6 @@
 #include "insic/net/lookup.h"
 #include "insic/text/print.h"
 
-#define TARGET_API "/db/api/v1"
-
 static char *target_format(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 static char *target_format(const char *format, ...)
@@ -26,53 +24,6 @@ static char *target_format(const char *format, ...)
     va_start(args, format);
     CHECK(vasprintf(&text, format, args) >= 0);
     va_end(args);
-    return text;
-}
-
-static bool target_has_part(CURLU *url, CURLUPart part)
-{
-    char *text = NULL;
-    bool found = curl_url_get(url, part, &text, 0) == CURLUE_OK;
-    curl_free(text);
-    return found;
-}
-
-static bool target_is_http(CURLU *url)
-{
-    char *scheme = NULL;
-    bool good = curl_url_get(url, CURLUPART_SCHEME, &scheme, 0) == CURLUE_OK &&
-                (strcmp(scheme, "http") == 0 || strcmp(scheme, "https") == 0);
-    curl_free(scheme);
-    return good;
-}
-
-static bool target_is_url(const char *text, bool may_have_query)
-{
-    CURLU *url = curl_url();
-    CHECK(url);
-    bool good = curl_url_set(url, CURLUPART_URL, text, 0) == CURLUE_OK && target_is_http(url) &&
-                !target_has_part(url, CURLUPART_USER) &&
-                (may_have_query || !target_has_part(url, CURLUPART_QUERY)) &&
-                !target_has_part(url, CURLUPART_FRAGMENT);
-    curl_url_cleanup(url);
-    return good;
-}
-
-/* The endpoint without a final '/' and without the path of the API. NULL if it is not the URL of a
- * server. */
-static char *target_endpoint_url(const char *endpoint)
-{
-    if (!target_is_url(endpoint, false))
-        return NULL;
-    char *text = mem_copy_string(endpoint);
-    size_t len = strlen(text), api = strlen(TARGET_API);
-    while (len > 0 && text[len - 1] == '/')
-        len--;
-    if (len > api && memcmp(text + len - api, TARGET_API, api) == 0)
-        len -= api;
-    while (len > 0 && text[len - 1] == '/')
-        len--;
-    text[len] = '\0';
     return text;
 }
 
@@ -94,8 +45,7 @@ static struct lookup *target_lookup_of(const char *text)
 
 bool target_from_url(struct target *target, const char *url)
 {
-    /* libcurl would take "http:///jobs", which an empty variable leaves, for the host "jobs". */
-    if (!target_is_url(url, true) || strspn(url + strcspn(url, "/"), "/") != 2)
+    if (!endpoints_is_http(url, true))
         return false;
     *target = (struct target){.name = target_format("%.*s", (int)strcspn(url, "?"), url),
                               .url = mem_copy_string(url),
@@ -122,36 +72,6 @@ bool target_is_loopback(const struct target *target)
     curl_free(host);
     curl_url_cleanup(url);
     return is_loopback;
-}
-
-static int target_from_endpoint(struct targets *targets, const char *origin, const char *endpoint)
-{
-    char *url = target_endpoint_url(endpoint);
-    if (url && targets->count < LIMIT_NODES) {
-        targets->list[targets->count++] = (struct target){
-            .name = mem_copy_string(url), .url = url, .lookup = target_lookup_of(url)};
-        return 0;
-    }
-    if (url)
-        print_error("Error", "%s has more than %d URLs", origin, LIMIT_NODES);
-    else
-        print_error("Error",
-                    "%s must be the URL of a server such as http://127.0.0.1:8443, not '%s'",
-                    origin, endpoint);
-    free(url);
-    return E_USAGE;
-}
-
-/* One URL, or several with commas between them. */
-static int target_from_endpoints(struct targets *targets, const char *endpoints)
-{
-    const char *origin = endpoints == getenv("INSI_ENDPOINT") ? "INSI_ENDPOINT" : "--endpoint";
-    char *list = mem_copy_string(endpoints), *save = NULL, *one = strtok_r(list, ", ", &save);
-    int error = one ? 0 : target_from_endpoint(targets, origin, "");
-    for (; one && error == 0; one = strtok_r(NULL, ", ", &save))
-        error = target_from_endpoint(targets, origin, one);
-    free(list);
-    return error;
 }
 
 /* The host as URLs write it: "h" or "[h]" */
@@ -226,11 +146,17 @@ static int target_from_named(struct targets *targets, const struct config *confi
 }
 
 int targets_choose(struct targets *targets, const struct options *options,
-                   const struct config *config)
+                   const struct endpoints *endpoints, const struct config *config)
 {
     *targets = (struct targets){.list = mem_alloc(LIMIT_NODES * sizeof(struct target))};
-    if (options->endpoint)
-        return target_from_endpoints(targets, options->endpoint);
+    for (; targets->count < endpoints->count; targets->count++) {
+        const char *url = endpoints->urls[targets->count];
+        targets->list[targets->count] = (struct target){.name = mem_copy_string(url),
+                                                        .url = mem_copy_string(url),
+                                                        .lookup = target_lookup_of(url)};
+    }
+    if (targets->count > 0)
+        return 0;
     CHECK(config);
     if (options->target)
         return target_from_named(targets, config, options->target);
@@ -291,10 +217,18 @@ int target_token_parse(char out[TARGET_TOKEN_BYTES], const char *text, const cha
     return 0;
 }
 
-int target_token(char out[TARGET_TOKEN_BYTES], const struct options *options,
-                 const struct config *config, const char *environment)
+const char *target_given_token(const struct options *options, const struct endpoints *endpoints)
 {
-    const char *token = options->key ? options->key : environment;
+    const char *token = options->key       ? options->key
+                        : endpoints->token ? endpoints->token
+                                           : getenv("INSI_API_KEY");
+    return token && target_token_trim(token).len > 0 ? token : nullptr;
+}
+
+int target_token(char out[TARGET_TOKEN_BYTES], const struct options *options,
+                 const struct endpoints *endpoints, const struct config *config)
+{
+    const char *token = target_given_token(options, endpoints);
     if (options->root) {
         char root[TOKEN_ROOT_BYTES];
         CHECK(config);
@@ -302,9 +236,12 @@ int target_token(char out[TARGET_TOKEN_BYTES], const struct options *options,
         memcpy(out, root, sizeof(root));
         return 0;
     }
-    if (!token || target_token_trim(token).len == 0) {
+    if (!token) {
         print_error("Error", "no token: use --root, set INSI_API_KEY, or use --key TOKEN");
         return E_USAGE;
     }
-    return target_token_parse(out, token, options->key ? "--key" : "INSI_API_KEY");
+    return target_token_parse(out, token,
+                              options->key       ? "--key"
+                              : endpoints->token ? "the URL's token"
+                                                 : "INSI_API_KEY");
 }

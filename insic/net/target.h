@@ -3,6 +3,7 @@
 #define INSI_INSIC_NET_TARGET_H
 
 #include "base/config/config.h"
+#include "insic/net/endpoints.h"
 #include "insic/text/options.h"
 
 #define TARGET_TOKEN_BYTES 4096 /* above the longest short-lived token, with its NUL */
@@ -27,7 +28,7 @@ struct targets {
  * other nodes of the file. config may be NULL with an endpoint. Returns E_USAGE after reporting the
  * error. Call targets_fini in both cases. */
 int targets_choose(struct targets *targets, const struct options *options,
-                   const struct config *config);
+                   const struct endpoints *endpoints, const struct config *config);
 void targets_fini(struct targets *targets);
 
 /* A target other than a node: `url` is the whole URL, and `name` omits its query. Returns false
@@ -47,10 +48,13 @@ bool target_is_another(const struct target *target, const char *node);
 /* Reports that the configuration has no such node. */
 void target_refuse_node(const struct config *config, const char *flag, const char *id);
 
-/* The root token with --root, else --key, else environment (of INSI_API_KEY; may be NULL). config
- * is needed for --root alone. Returns E_USAGE after reporting the error. */
+/* --key, else the token of a URL, else INSI_API_KEY. nullptr: there is none, or it is blank. */
+const char *target_given_token(const struct options *options, const struct endpoints *endpoints);
+
+/* The root token with --root, else the given one. config is needed for --root alone. Returns E_USAGE
+ * after reporting the error. */
 int target_token(char out[TARGET_TOKEN_BYTES], const struct options *options,
-                 const struct config *config, const char *environment);
+                 const struct endpoints *endpoints, const struct config *config);
 
 /* A token without the white space around it, such as the line break of the file that held it. */
 struct slice target_token_trim(const char *text);

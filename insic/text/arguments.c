@@ -137,47 +137,20 @@ void arguments_fini(struct arguments *arguments)
     *arguments = (struct arguments){0};
 }
 
-int arguments_refuse_flags(const struct arguments *arguments, const char *name, unsigned from,
-                           unsigned to)
-{
-    for (unsigned i = from; i < to && i < arguments->plain_from; i++)
-        if (strncmp(arguments->list[i], "--", 2) == 0) {
-            print_error("Error", "'%s' has no flag '%s'", name, arguments->list[i]);
-            return E_USAGE;
-        }
-    return 0;
-}
-
-void arguments_warn_of_flags(const struct arguments *arguments, const char *name)
-{
-    for (unsigned i = 0; i < arguments->count && i < arguments->plain_from; i++) {
-        const char *word = arguments->list[i];
-        if (strncmp(word, "--", 2) == 0 && islower((unsigned char)word[2]))
-            print_error(
-                "Warning",
-                "'%s' has no flag '%s', and took it as an argument; put '--' before such arguments",
-                name, word);
-    }
-}
-
-int arguments_check_command(const struct arguments *arguments, const char *name)
+int arguments_check_command(const struct arguments *arguments)
 {
     if (arguments->plain_from == 1)
         return 0;
-    if (arguments_refuse_flags(arguments, name, 0, arguments->count) == 0)
-        print_error("Error", "put '--' before the command");
+    print_error("Error", "put '--' before the command");
     return E_USAGE;
 }
 
-int arguments_texts(const struct arguments *arguments, const char *name, unsigned from, unsigned to,
-                    json_t **out)
+json_t *arguments_texts(const struct arguments *arguments, unsigned from, unsigned to)
 {
-    if (arguments_refuse_flags(arguments, name, from, to) != 0)
-        return E_USAGE;
-    *out = json_array();
+    json_t *texts = json_array();
     for (unsigned i = from; i < to; i++) /* command_run checked the text */
-        CHECK(json_array_append_new(*out, json_string(arguments->list[i])) == 0);
-    return 0;
+        CHECK(json_array_append_new(texts, json_string(arguments->list[i])) == 0);
+    return texts;
 }
 
 const char *arguments_flag(const struct arguments *arguments, const char *name)

@@ -38,20 +38,11 @@ int arguments_parse(struct arguments *arguments, const char *usage, char *const 
 void arguments_fini(struct arguments *arguments);
 
 /* For a usage such as "<key> -- <command>...". Returns E_USAGE after reporting words between the
- * key and "--", which are a command without "--", or unknown flags. */
-int arguments_check_command(const struct arguments *arguments, const char *name);
+ * key and "--", which are a command without "--". */
+int arguments_check_command(const struct arguments *arguments);
 
-/* Returns E_USAGE after reporting an argument that resembles a flag, among those from `from` up to
- * `to`. name is that of the command. */
-int arguments_refuse_flags(const struct arguments *arguments, const char *name, unsigned from,
-                           unsigned to);
-
-/* The same; otherwise it returns 0 with these arguments in a new JSON array. */
-int arguments_texts(const struct arguments *arguments, const char *name, unsigned from, unsigned to,
-                    json_t **out);
-
-/* Warns of arguments before "--" that resemble flags, for a command that has accepted them. */
-void arguments_warn_of_flags(const struct arguments *arguments, const char *name);
+/* The arguments from `from` up to `to`, in a new JSON array. */
+json_t *arguments_texts(const struct arguments *arguments, unsigned from, unsigned to);
 
 /* The value of a flag such as "--wait"; NULL if it is not given. */
 const char *arguments_flag(const struct arguments *arguments, const char *name);

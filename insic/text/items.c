@@ -10,6 +10,7 @@
 #include "base/limits.h"
 #include "base/os/file.h"
 #include "insic/text/input.h"
+#include "insic/text/json_text.h"
 #include "insic/text/print.h"
 #include "insic/text/value.h"
 
@@ -123,22 +124,38 @@ static int items_check_value(const char *place, json_t *item)
     return E_INVALID;
 }
 
+static int items_check_counter(const char *place, const json_t *item)
+{
+    const json_t *count = json_object_get(item, "count");
+    uint64_t number;
+    if (json_object_size(item) == 2 && json_is_string(json_object_get(item, "counter")) &&
+        json_text_u64(slice_of(json_string_value(count), json_string_length(count)), &number) &&
+        number <= INT64_MAX)
+        return 0;
+    print_error("Error", "%s must be a counter such as {\"counter\":\"hits\",\"count\":\"3\"}",
+                place);
+    return E_INVALID;
+}
+
 /* line: where the item begins. If the first item does not resemble one, the error names the forms
  * that a file may have. */
 static int items_check(const struct items *items, json_t *item, uint64_t line)
 {
     char *place = NULL;
     int error = 0;
+    const bool is_counter = items->kind == ITEMS_EXPORTED && json_object_get(item, "counter");
     bool is_similar = items->kind == ITEMS_KEYS
                           ? json_is_string(item)
                           : json_object_get(item, "key") || json_object_get(item, "value");
-    if (!is_similar && !items->is_array && items->count == 1) {
+    if (!is_similar && !is_counter && !items->is_array && items->count == 1) {
         print_error("Error", "%s must hold %s", items->name, items_forms(items));
         return E_INVALID;
     }
     CHECK((items->is_array ? asprintf(&place, "%s: item %" PRIu64, items->name, items->count)
                            : asprintf(&place, "%s:%" PRIu64, items->name, line)) >= 0);
-    if (items->kind == ITEMS_VALUES) {
+    if (is_counter) {
+        error = items_check_counter(place, item);
+    } else if (items->kind != ITEMS_KEYS) {
         error = items_check_value(place, item);
     } else if (!is_similar) {
         print_error("Error", "%s must be a string", place);

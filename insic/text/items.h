@@ -11,8 +11,9 @@
 #include <stdio.h>
 
 enum items_kind {
-    ITEMS_KEYS,  /* "a" */
-    ITEMS_VALUES /* {"key":"a","value":"1"}, perhaps with "encoding" (value.h) */
+    ITEMS_KEYS,    /* "a" */
+    ITEMS_VALUES,  /* {"key":"a","value":"1"}, perhaps with "encoding" (value.h) */
+    ITEMS_EXPORTED /* those, and {"counter":"a","count":"1"} */
 };
 
 struct items {

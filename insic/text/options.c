@@ -66,6 +66,16 @@ static int insic_options_refuse(const char *what, const char *word)
     return E_USAGE;
 }
 
+/* The message leaves out what follows '=', such as a token. */
+static int options_refuse_flag(const char *word)
+{
+    char *name = strndup(word, strcspn(word, "="));
+    CHECK(name);
+    const int error = insic_options_refuse("unknown flag", name);
+    free(name);
+    return error;
+}
+
 static int options_set_timeout(struct options *options, const char *value)
 {
     if (config_parse_duration(slice_text(value), &options->timeout_ms) != 0 ||
@@ -149,7 +159,7 @@ int insic_options_parse(struct options *options, int argc, char **argv)
             flags = false;
             options->plain_from = options->word_count;
         } else if (flags && command_follows && argv[i][0] == '-') {
-            return insic_options_refuse("unknown flag", argv[i]);
+            return options_refuse_flag(argv[i]);
         } else {
             options->words[options->word_count++] = argv[i];
         }

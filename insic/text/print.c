@@ -47,6 +47,20 @@ void print_set_subject(const char *format, ...)
     va_end(args);
 }
 
+/* A URL may stand in any place of a command line, so any message may quote one. A token that is not
+ * escaped may have any character, so all up to the last '@' of the word is left out. */
+static void print_without_tokens(FILE *out, const char *text)
+{
+    for (const char *rest; (rest = strstr(text, "://")) != nullptr;) {
+        rest += strlen("://");
+        const char *sign = memrchr(rest, '@', strcspn(rest, " "));
+        print_printable(out, slice_of(text, (size_t)(rest - text)));
+        fputs(sign ? "..." : "", out);
+        text = sign ? sign : rest;
+    }
+    print_printable(out, slice_text(text));
+}
+
 /* One write, so that the lines of several processes do not mix. word: NULL for a note. */
 __attribute__((format(printf, 2, 0))) static void print_line(const char *word, const char *format,
                                                              va_list args)
@@ -57,8 +71,8 @@ __attribute__((format(printf, 2, 0))) static void print_line(const char *word, c
     CHECK(out && vasprintf(&text, format, args) >= 0);
     if (word)
         fprintf(out, print_is_coloured(STDERR_FILENO) ? "\033[31m%s:\033[0m " : "%s: ", word);
-    print_printable(out, slice_text(print_subject ? print_subject : ""));
-    print_printable(out, slice_text(text));
+    print_without_tokens(out, print_subject ? print_subject : "");
+    print_without_tokens(out, text);
     putc('\n', out);
     CHECK(fclose(out) == 0);
     print_progress_end();
@@ -256,6 +270,14 @@ static bool print_has_column(const json_t *rows, const char *member)
     return false;
 }
 
+void print_fill_rows(json_t *rows, const char *const *members, const char *missing)
+{
+    for (; *members; members++)
+        for (size_t row = 0; row < json_array_size(rows); row++)
+            if (!json_object_get(json_array_get(rows, row), *members))
+                json_object_set_new(json_array_get(rows, row), *members, json_string(missing));
+}
+
 void print_table_sparse(FILE *out, json_t *rows, const char *const *members,
                         const char *const *titles, size_t fixed, const char *missing)
 {
@@ -266,10 +288,9 @@ void print_table_sparse(FILE *out, json_t *rows, const char *const *members,
             continue;
         shown[count] = members[i];
         shown_titles[count++] = titles[i];
-        for (size_t row = 0; missing && row < json_array_size(rows); row++)
-            if (!json_object_get(json_array_get(rows, row), members[i]))
-                json_object_set_new(json_array_get(rows, row), members[i], json_string(missing));
     }
+    if (missing)
+        print_fill_rows(rows, shown, missing);
     print_table(out, rows, shown, shown_titles);
 }
 

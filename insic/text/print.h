@@ -13,7 +13,7 @@
 #include "base/slice.h"
 
 /* "<word>: <text>" and a newline to stderr; the word is red on a terminal. Control characters in
- * the text become '?', because the text may come from a server. */
+ * the text become '?', because the text may come from a server. A URL loses its user and token. */
 void print_error(const char *word, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /* Makes all later errors and notes begin with this text, such as "queue 'mails': ". No other thread
@@ -56,6 +56,9 @@ void print_table(FILE *out, const json_t *rows, const char *const *members,
  * it. Rows that lack its member get `missing` there, unless that is NULL. */
 void print_table_sparse(FILE *out, json_t *rows, const char *const *members,
                         const char *const *titles, size_t fixed, const char *missing);
+
+/* Gives `missing` to the rows that lack a member. */
+void print_fill_rows(json_t *rows, const char *const *members, const char *missing);
 
 /* print_table without the line of titles. */
 void print_rows(FILE *out, const json_t *rows, const char *const *members,

@@ -1,6 +1,7 @@
 /* slot.c - takes a job, passes it to the delivery, and sends its ack or nack. */
 #include "insic/work/slot.h"
 
+#include <inttypes.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +15,7 @@
 #include "insic/command.h"
 #include "insic/text/print.h"
 #include "insic/text/value.h"
+#include "insic/work/failures.h"
 
 #define WORK_WAIT_MS 5000 /* short, because without probes a frozen node shows only after it */
 /* After a signal, time for the response to a pop. A job that is on its way when insic closes the
@@ -33,6 +35,7 @@ struct work_pool {            /* in memory that all slots share */
     _Atomic unsigned running; /* slots that have a job */
     _Atomic unsigned awake;   /* in a burst: slots that do not rest after an empty pop */
     _Atomic bool was_served;  /* the client of any slot */
+    struct failures failures; /* of a burst */
 };
 
 /* ---- calls that fail ---- */
@@ -246,6 +249,15 @@ static int work_confirm_lease(struct work *work)
 
 /* ---- settling it ---- */
 
+/* The first call for an attempt counts. It precedes a nack, after which another slot may have the
+ * job at once. */
+static void work_note_end(struct work *work, bool has_failed)
+{
+    if (work->is_burst && !work->has_noted_end)
+        failures_note(&work->pool->failures, work_text(work, "job"), has_failed);
+    work->has_noted_end = true;
+}
+
 struct work_refusals {    /* a proxy's refusals of one ack or nack; zeroed at first */
     uint64_t deadline_ms; /* boot time; 0: the last attempt was not refused */
     bool is_last;         /* a probe has reached a node after the deadline */
@@ -296,6 +308,7 @@ static void work_pause_settling(struct work *work, uint64_t failures, bool keeps
 struct work_settlement { /* an ack or a nack */
     struct call call;    /* its body is borrowed */
     bool is_ack;
+    bool is_done;           /* a node has accepted it */
     bool has_calls;         /* the user's calls follow the ack in its transaction */
     uint64_t full_until_ms; /* boot time until which they wait for space; 0: they have not waited */
     json_int_t refused;     /* the place in the transaction that the last refusal has named */
@@ -335,6 +348,7 @@ static int work_try_settling(struct work *work, struct work_settlement *settleme
         error = E_ABORTED;
     else if (client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
         error = E_CONFLICT;
+    settlement->is_done = error == 0;
     bool is_decided = error == 0 || error == E_CONFLICT || error == E_ABORTED;
     *out_continues = !is_decided && work_report(work, error, refusal);
     json_decref(answer);
@@ -401,6 +415,8 @@ int work_commit(struct work *work, struct slice calls, char *problem, size_t pro
             (struct call){.path = "/queue/ack", .body = work_name_lease(work, json_object())};
     }
     int error = work_settle(work, &settlement);
+    if (settlement.is_done)
+        work_note_end(work, false);
     json_decref(settlement.call.body);
     buf_fini(&text);
     if (error == E_CONFLICT)
@@ -424,6 +440,7 @@ static int work_send_nack(struct work *work, json_t *fields)
 {
     struct work_settlement settlement = {
         .call = {.path = "/queue/nack", .body = work_name_lease(work, fields)}};
+    work_note_end(work, true);
     int error = work_settle(work, &settlement);
     json_decref(fields);
     return error;
@@ -431,6 +448,7 @@ static int work_send_nack(struct work *work, json_t *fields)
 
 int work_give_back(struct work *work, uint64_t delay_ms)
 {
+    work_note_end(work, false);
     json_t *delay = delay_ms > 0 ? command_seconds(delay_ms) : NULL;
     return work_send_nack(work, json_pack("{s:b, s:o*}", "counts", false, "delay", delay));
 }
@@ -467,7 +485,8 @@ static void *work_run_take(void *arg)
     struct work *work = arg;
     work->error = work_await_job(work);
     work_name_subject(work);
-    if (work->job && (!work_text(work, "id") || !work_text(work, "value")))
+    if (work->job &&
+        (!work_text(work, "id") || !work_text(work, "job") || !work_text(work, "value")))
         work->error = client_refuse_answer();
     if (work->job && work->error == 0)
         work->error = work_confirm_lease(work);
@@ -511,10 +530,12 @@ static int work_deliver(struct work *work, const struct work_delivery *delivery)
     if (atomic_load(&work->lease.is_lost))
         return 0;
     atomic_fetch_add(&work->pool->running, 1);
+    work->has_noted_end = false;
     const bool is_part = json_object_get(json_object_get(work->job, "headers"), "insi-part");
     int error = child_is_stopping() ? work_give_back(work, 0)
                 : is_part           ? work_refuse_part(work)
                                     : delivery->deliver(delivery->arg);
+    work_note_end(work, true);
     atomic_fetch_sub(&work->pool->running, 1);
     return error == E_CONFLICT ? 0 : error;
 }
@@ -547,5 +568,10 @@ int work_serve(struct work *work, const struct work_delivery *delivery)
         work_name_subject(work);
     }
     lease_fini(&work->lease);
-    return error;
+    const uint64_t failed = work->has_ended_burst ? failures_count(&work->pool->failures) : 0;
+    if (failed == 0)
+        return error;
+    print_error("Error", "the last attempt of %" PRIu64 " %s has failed", failed,
+                failed == 1 ? "job" : "jobs");
+    return E_CONFLICT;
 }

@@ -31,6 +31,7 @@ struct work { /* one slot; zeroed before first use */
     uint64_t settings_until_ms; /* boot time until which the lease counts as that of the queue */
     bool is_limited;            /* the last empty pop was due to a rate limit */
     int error;                  /* the result of the thread that takes a job */
+    bool has_noted_end;         /* of this attempt, among the failures of a burst */
     bool has_ended_burst;
     _Atomic bool has_results;
 };

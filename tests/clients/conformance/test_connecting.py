@@ -23,6 +23,7 @@ def test_endpoints_and_token_come_from_the_environment(get_driver, name, proxy, 
     assert reading.values(api) == {"k": "1"}
 
 
+@pytest.mark.also_insic
 def test_one_url_has_nodes_and_token(get_driver, name, proxy, token, api):
     proxy.cut(0)
     start = f"insi://:%{ord(token[0]):02X}{token[1:]}@"

@@ -41,12 +41,12 @@ class Client:
     def __init__(self, endpoints=(), token=None, timeout=None, follow_leader=None):
         self.flags = ["--endpoint", ",".join(endpoints)] if endpoints else []
         self.flags += ["--timeout", f"{timeout or 30}s"]
-        self.variables = {"INSI_API_KEY": token} if token else {}
+        self.flags += ["--key", token] if token else []
 
     def run(self, *words, stdin=b""):
         """Returns the response."""
         command = ["setpriv", "--pdeathsig", "KILL", INSIC, "-o", "json", *self.flags, *words]
-        how = {"input": stdin, "env": os.environ | self.variables, "capture_output": True}
+        how = {"input": stdin, "capture_output": True}
         done = subprocess.run(command, check=False, **how)
         response = json.loads(done.stdout) if done.stdout.startswith(b"{") else {}
         if done.returncode:
@@ -80,7 +80,7 @@ def call(db, path, body=None):
         case "/atomic/add":
             return db.run("atomic", "add", body["key"], str(body["delta"]))
         case "/queue/pop":
-            return db.run("queue", "pop", body["key"])
+            return db.run("queue", "pop", body["key"], "--lease", "0s")
         case "/alias/set":
             return db.run("alias", "add")
     raise ValueError(f"no command for {path}")

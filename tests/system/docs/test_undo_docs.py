@@ -56,7 +56,7 @@ def test_each_mistake_is_undone_while_clients_write(make_cluster, tmp_path):
             expect(shop.delete("cart:1"), 200)
         printed = run_undo(cluster, *blocks("Overwritten values", UNDO), replace=real)
         assert "to overwrite: value 'price:1': old 'old', present 'wrong'" in printed
-        assert printed.endswith("Done, but 1 kept key differs from the old state\n")
+        assert printed.endswith("ended, but 1 kept key differs from the old state\n")
         assert [shop.get(key).data for key in ("price:1", "price:2")] == ["old", "new"]
         run_undo(cluster, *blocks("A queue", UNDO), replace=real)
         assert shop.pop("mail").json["value"] == "hello"

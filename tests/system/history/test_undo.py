@@ -206,7 +206,7 @@ def test_a_queue_that_was_created_again_with_other_settings_is_not_ok(mistake):
     before = index_of(mistake.root.post("/queue/delete", {"key": "q"}))
     index_of(mistake.root.queue_new("q"))
     run = mistake.undo("queue", "q", "--yes", "--exit-codes", "--before", before)
-    assert run.status == 3 and run.text.endswith("Done, but 1 queue has other settings\n")
+    assert run.status == 3 and run.error.endswith("but 1 queue has other settings\n")
     assert '"max_leased":3' in run.error
 
 

@@ -123,7 +123,7 @@ def test_iterate_prints_a_key_per_line(insic):
         run = insic.at(server, "iterate", "prefix", "")
     assert (run.status, run.text, run.err) == (0, "a\nb c\n\u20ac\n", b"")
     assert server.last.path == "/db/api/v1/iterate/prefix"
-    assert server.last.query == {"prefix": "", "offset": "0", "limit": "100"}
+    assert server.last.query == {"prefix": "", "offset": "0", "limit": "1000"}
 
 
 def test_iterate_that_finds_nothing_prints_nothing(insic):
@@ -136,15 +136,6 @@ def test_iterate_takes_offset_and_limit(insic):
         run = insic.at(server, "iterate", "prefix", "p&", "20", "1")
     assert (run.status, run.out, run.err) == (0, b"a\n", b"")
     assert server.last.query == {"prefix": "p&", "offset": "20", "limit": "1"}
-
-
-def test_iterate_without_a_limit_says_when_more_follow(insic):
-    keys = [f"k{number:03}" for number in range(100)]
-    with FakeServer(answer(data=keys, next="k099")) as server:
-        run = insic.at(server, "iterate", "prefix", "k", "50")
-    assert run.status == 0 and len(server.asked) == 1
-    assert run.text.split() == keys
-    assert run.error == "Note: more keys follow; continue with: insic iterate prefix 'k' 150\n"
 
 
 def _pages(keys):

@@ -74,7 +74,7 @@ def test_work_runs_parts_that_add_parts_and_then_the_final_job(insic, queue, api
         adds) {binaries.BUILD}/insic queue push q added --batch "$INSI_BATCH";;
         fails) printf 'no \\033[31mluck' >&2; exit 1;;
     esac"""
-    assert insic("work", "q", "--burst", "--", "sh", "-c", script).status == 0
+    assert insic("work", "q", "--burst", "--", "sh", "-c", script).status == 1
     counts = "state: sealed\nended: true\nopen: 0\nsucceeded: 2\nfailed: 1\nthen: reports\n"
     assert queue("batch", "get", "b 1").text == counts
     [row] = table(queue("batch", "failures", "b 1"))
@@ -94,27 +94,24 @@ def test_a_cancel_is_listed_with_its_failures_in_pages(queue, api):
         batches.begin(api, name)
     batches.push_parts(api, "q", "b", [str(number) for number in range(1001)])
     parts = [{"QUEUE": "q", "JOB": item["job"]} for item in api.all_items("q")]
-    assert table(queue("batch", "parts", "b", "--limit=2000")) == parts
+    assert table(queue("batch", "parts", "b")) == parts
     run = queue("batch", "cancel", "b")
     assert (run.text, run.error) == ("OK\n", "")
     batches.final_job(api)
     waiting, ended = table(queue("batch", "list"))
     assert (waiting["STATE"], waiting["ENDED"], waiting["THEN"]) == ("filling", "-", "reports")
     assert (ended["STATE"], ended["FAILED"], ended["ENDED"][-1]) == ("cancelled", "1001", "s")
-    run = queue("batch", "failures", "b")
-    assert len(table(run)) == 100 and "--limit shows more" in run.error
-    assert (
-        len({row["VALUE"] for row in table(queue("batch", "failures", "b", "--limit=2000"))})
-        == 1001
-    )
+    assert len({row["VALUE"] for row in table(queue("batch", "failures", "b"))}) == 1001
 
 
-def test_a_cancel_after_the_end_gets_a_note(insic, queue, api):
+def test_a_cancel_after_the_end_is_reported(insic, queue, api):
     batches.begin(api, "b", seal_after=0.001)
     batches.final_job(api)
     calls = json.dumps([batches.step("cancel", "b")])
-    for run in queue("batch", "cancel", "b"), insic("transaction", calls):
-        assert (run.status, run.text) == (0, "OK\n") and "it was not cancelled" in run.error
+    run = queue("batch", "cancel", "b", "--exit-codes")
+    assert (run.status, run.text) == (3, "") and "it was not cancelled" in run.error
+    run = insic("transaction", calls)  # which has committed, so nobody must send it again
+    assert (run.status, run.text) == (0, "OK\n") and "it was not cancelled" in run.error
 
 
 def test_a_transaction_fills_a_batch_and_refuses_a_malformed_field(insic, queue, api):

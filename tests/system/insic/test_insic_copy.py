@@ -45,10 +45,11 @@ class Pair:
     def run(self, *words):
         return self.insic(*self.words(*words))
 
-    def copy(self, *words):
+    def copy(self, *words, is_whole=True):
         """{kind: (copied, overwritten, kept)}, for the kinds that it has found."""
         run = self.run(*words, "-o", "json")
-        assert run.status == 0, run.error
+        assert run.status == int(not is_whole), run.error
+        assert is_whole or "the copy has ended, but" in run.error
         counts = {kind: row for kind, row in json.loads(run.out).items() if isinstance(row, dict)}
         return {kind: tuple(row.values()) for kind, row in counts.items() if any(row.values())}
 
@@ -151,8 +152,10 @@ def test_keys_of_every_form_return_and_newer_ones_stay(pair):
     counts = {"values": (2003, 0, 500), "counters": (2, 0, 1), "blobs": (3, 0, 0)}
     assert pair.copy("keys", "k/", "--dry-run") == counts
     assert len(now.iterate_all()) == len(newer) and blobs(now) == []
-    assert pair.copy("keys", "k/") == counts
-    assert pair.copy("keys", "k/") == {kind: (0, 0, sum(row)) for kind, row in counts.items()}
+    assert pair.copy("keys", "k/", is_whole=False) == counts
+    assert pair.copy("keys", "k/", is_whole=False) == {
+        kind: (0, 0, sum(row)) for kind, row in counts.items()
+    }
 
     found = {row["key"]: row["value"] for row in now.iterate_all(to="k/a", values="true")}
     assert found == {f"k/{number:04}": "old" for number in range(2500)} | dict(newer)
@@ -181,7 +184,7 @@ def test_only_keys_below_the_index_are_overwritten(pair):
     end = write(pair.now, "repaired", 2) + 1
     write(pair.now, "repaired", 3)
     for counts, flags in ((1, 1, 1), ["--dry-run"]), ((1, 1, 1), []), ((0, 0, 3), []):
-        found = pair.copy("keys", "", "--overwrite-before", str(end), *flags)
+        found = pair.copy("keys", "", "--overwrite-before", str(end), *flags, is_whole=bool(flags))
         assert found == dict.fromkeys(["values", "counters", "blobs"], counts)
     assert [read(key) for key in ("bad", "lost", "repaired")] == [{1}, {1}, {3}]
 
@@ -200,11 +203,11 @@ def test_only_keys_that_differ_are_named_with_both_values(pair):
 
     run = pair.run("keys", "", "--exit-codes")
     lines = run.text.splitlines()
-    assert run.status == 0 and "The state before index" in run.error
+    assert run.status == 3 and "The state before index" in run.error
     assert lines[0] == "kept: value 'binary': old 2 bytes, present 2 bytes"
     assert lines[1] == f"kept: value 'v00': old 'a{'é' * 29}'..., present 'b{'é' * 29}'..."
     assert lines[20] == "kept: 8 more; -o json shows all"
-    assert "28 kept keys differ" in lines[-1] and "1 cache entry is missing" in lines[-1]
+    assert "28 kept keys differ" in run.error and "1 cache entry is missing" in run.error
     assert cache_of(pair.now) == {}
     named = json.loads(pair.run("keys", "", "-o", "json").out)["keys"]
     found = {row["key"]: (row["old"], row["present"]) for row in named}
@@ -238,7 +241,7 @@ def test_a_blob_that_a_client_deletes_during_the_copy_is_named(pair):
         first = process.stdout.read(1)
         ok(pair.now.blob("DELETE", "last"))
         late = json.loads(first + process.stdout.read())["keys"][-1]
-    assert process.returncode == 0
+    assert process.returncode == 1
     assert (late["key"], late["outcome"], late["present"]) == ("last", "kept", None)
 
 
@@ -263,7 +266,7 @@ def test_a_tenants_cache_returns_until_an_api_key_works(pair):
     assert pair.now.get_path("/cache/get", key="session", raw="true").body == b"\xff"
     ok(pair.now.post("/cache/delete", {"key": "session"}))
     run = pair.run("tenant", pair.scope, "--api-keys")
-    assert "already works" in run.error and run.text.endswith("1 cache entry is missing\n")
+    assert "already works" in run.error and run.error.endswith("1 cache entry is missing\n")
     assert list(cache_of(pair.now)) == ["page"]
 
 
@@ -275,7 +278,7 @@ def test_a_tenant_returns_without_its_cache_if_a_proxy_hides_the_metrics(pair, t
     pair.delete()
     with front.hiding(pair.cluster, tmp_path, "/metrics", status) as url:
         run = pair.run("tenant", pair.scope, "--api-keys", "--endpoint", url)
-    assert run.status == 0 and run.text.endswith("1 cache entry is missing\n"), run
+    assert run.status == 1 and run.error.endswith("1 cache entry is missing\n"), run
     assert "/metrics" in run.error and "Error" not in run.error
     assert ok(pair.now.get("k"))["data"] == "v"
 
@@ -289,7 +292,7 @@ def test_a_tenants_cache_leaves_space_for_others(pair, make_cluster):
     pair.cluster = make_cluster(cache={"maxBytes": "1MiB", "maxTTL": "5h"}).start()
     for flags in [], ["--api-keys"]:
         run = pair.run("tenant", pair.scope, *flags)
-        assert run.status == 0 and run.text.endswith("Done, but 7 cache entries are missing\n"), run
+        assert run.status == 1 and run.error.endswith("but 7 cache entries are missing\n"), run
     with closing(pair.cluster.nodes[0].client(pair.token)) as moved:
         assert [key[0] for key in cache_of(moved)] == ["s"] * 7
 
@@ -431,7 +434,7 @@ def test_a_queue_keeps_its_settings_and_a_refusal_can_be_continued(pair):
     assert "keeps its present settings" in run.error
     pair.limit(queue_bytes=None, requests_per_second=None)
     assert f"jobs: {len(values_of(pair.now, name))} copied" in run.text
-    pair.copy("queue", name)
+    pair.copy("queue", name, is_whole=False)
     assert values_of(pair.now, name) == values_of(pair.past, name)
     assert not queues(pair.now)[0]["paused"]
 
@@ -565,7 +568,8 @@ def test_a_tenant_returns_with_its_settings_limits_and_keys(pair):
 
     ok(pair.root.post("/admin/limits", {"scope": limits["scope"], "value_bytes": 5000}))
     ok(pair.now.queue_new("z", paused=False))
-    assert all(row[:2] == (0, 0) for row in pair.copy(*words).values())
+    assert all(row[:2] == (0, 0) for row in pair.copy(*words, is_whole=False).values())
+    assert "the scope has other limits" in pair.run(*words).error
     assert ok(pair.now.get_path("/limits"))["limits"]["value_bytes"] == 5000
     assert not queues(pair.now)[-1]["paused"]
 
@@ -633,7 +637,7 @@ def test_memory_does_not_grow_with_the_data(pair, differ):
             status = Path(f"/proc/{process.pid}/status").read_text().partition("VmHWM:")[2]
             peak = max(peak, int(status.split()[0]) if status else 0)
             time.sleep(0.01)
-        assert process.returncode == 0
+        assert process.returncode == differ
         return peak
 
     if b"__asan_init" in Path(INSIC).read_bytes():

@@ -26,10 +26,10 @@ def test_a_later_flag_overrides_an_earlier_one_with_a_warning(insic):
     assert server.asked[-1].json["lease"] == 9
 
 
-def test_an_unknown_flag_that_becomes_an_argument_is_reported(insic):
+def test_an_unknown_flag_is_no_argument(insic):
     with FakeServer(answer(data=[])) as server:
         run = insic.at(server, "queue", "list", "--all")
-        assert run.status == 0 and "has no flag '--all', and took it as an argument" in run.error
+        assert run.status == 2 and "has no flag '--all'" in run.error and not server.asked
         assert insic.at(server, "queue", "list", "--", "--all").error == ""
         assert insic.at(server, "set", "k", "-----BEGIN").error == ""
 

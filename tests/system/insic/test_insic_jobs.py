@@ -104,10 +104,10 @@ def test_several_ids_and_a_lost_one(queue, api):
 def test_named_jobs_are_moved_and_missing_ones_are_counted(queue, api):
     jobs = push(api, "a", "b", "c")
     expect(api.post("/queue/nack", {"key": "q", "ids": pop(api, 3)}), 200)
-    assert queue("retry", "dead", jobs[1]).text == "OK (1 job moved)\n"
-    run = queue("remove", "dead", *jobs[:2])
-    assert (run.status, run.text) == (0, "OK (1 job removed)\n")
-    assert run.error == "Warning: queue 'dead' does not have 1 of the jobs\n"
+    assert queue("retry", "dead", jobs[1], jobs[1]).text == "OK (1 job moved)\n"
+    run = queue("remove", "dead", *jobs[:2], "--exit-codes")
+    assert (run.status, run.text) == (3, "") and "1 job removed before the error" in run.error
+    assert run.error.startswith("Conflict: queue 'dead' does not have 1 of the jobs\n")
     assert (column(api, "q", "value"), column(api, "dead", "value")) == (["b"], ["c"])
 
 
@@ -153,7 +153,7 @@ def test_a_job_without_an_origin_blocks_no_retry_and_is_named(queue, api):
     run = queue("retry", "dead", *column(api, "dead", "job"))
     assert run.status == 1 and parked in run.error and column(api, "q", "value") == []
     run = queue("retry", "dead")
-    assert (run.status, run.text) == (0, "OK (2 jobs moved)\n") and parked in run.error
+    assert (run.status, run.text) == (1, "") and parked in run.error
     assert column(api, "q", "value") == ["ada", "eve"] and column(api, "dead", "job") == [parked]
     run = queue("retry", "dead")
     assert run.status == 1 and f"job {parked} has no 'from'" in run.error
@@ -188,7 +188,7 @@ def test_a_retry_in_several_calls_passes_jobs_without_an_origin(queue, api):
         push_many("q", count)
         expect(api.post("/queue/nack", {"key": "q", "ids": pop(api, count)}), 200)
         push_many("dead", 1)
-    assert queue("retry", "dead").text == "OK (1100 jobs moved)\n"
+    assert "1100 jobs moved before the error" in queue("retry", "dead").error
     assert column(api, "dead", "value") == ["dead"] * 1102
 
 
@@ -236,8 +236,8 @@ def test_a_job_is_failed_for_good_or_made_ready(queue, api):
     queue("nack", "q", delayed, "--delay", "1h")
     assert "HELD" in queue("items", "q", "--state", "leased").text.split()
     run = queue("now", "q", *jobs[1:])
-    assert (run.status, run.text) == (0, "OK (2 jobs made ready)\n")
-    assert run.error == "Warning: queue 'q' has no delay or lease for 1 of the jobs\n"
+    assert (run.status, run.text) == (1, "") and "2 jobs made ready" in run.error
+    assert "Conflict: queue 'q' has no delay or lease for 1 of the jobs\n" in run.error
     assert sorted(column(api, "q", "attempts")) == [0, 1, 1]
 
 
@@ -285,7 +285,7 @@ def test_order_keys_and_the_limit_are_set_shown_and_removed(queue, api):
         assert queue("push", "q", "v", "--order-key", wrong).status != 0
 
 
-def test_a_move_takes_blocked_jobs_along_and_warns_of_those_that_stay(queue, api):
+def test_a_move_takes_blocked_jobs_along_and_fails_for_those_that_stay(queue, api):
     values = [str(number) for number in range(1200)]
     for key, part in (("held", "xyz"), ("free", values[:600]), ("free", values[600:])):
         calls = [{"call": "/queue/push", "key": "q", "value": v, "order_key": key} for v in part]
@@ -293,7 +293,7 @@ def test_a_move_takes_blocked_jobs_along_and_warns_of_those_that_stay(queue, api
     pop(api, 1)
     expect(api.queue_new("other"), 200)
     run = queue("move", "q", "other")
-    assert run.text == "OK (1200 jobs moved)\n" and "2 blocked jobs stay in 'q'" in run.error
+    assert (run.status, run.text) == (1, "") and "2 blocked jobs stay in 'q'" in run.error
     assert column(api, "other", "value", state="blocked") == values[1:]
 
 
@@ -339,13 +339,15 @@ def test_a_pause_creates_no_queue(queue, api):
     expect(api.queue_length("misspelt"), 404)
 
 
-def test_max_attempts_warns_only_of_a_queue_without_a_lease(queue):
-    limit = ("--max-attempts", "3", "--dead", "dead")
-    run = queue("new", "other", *limit)
-    assert run.text == "OK\n" and run.error.startswith("Warning: queue 'other' has no lease")
-    assert queue("new", "other", *limit, "--lease", "4500ms").err == b""
-    assert queue("new", "other", *limit).err == b""
-    assert queue("list", "other").text.split()[-3:] == ["4500ms", "3", "dead"]
+def test_a_list_keeps_the_fraction_of_a_lease(queue):
+    assert queue("new", "q", "--lease", "4500ms").err == b""
+    assert "4500ms" in queue("list", "q").text.split()
+
+
+def test_a_list_shows_the_message_of_an_error_and_not_its_cause(queue, api):
+    push(api, "v")
+    queue("nack", "q", *pop(api, 1), "--error", "cannot pay\n    at a.js:3\nCaused by: timeout")
+    assert queue("items", "dead").text.endswith(" cannot pay...\n")
 
 
 @pytest.mark.parametrize(
@@ -410,8 +412,8 @@ def test_a_move_names_the_jobs_that_stay_behind(queue, api):
     for _ in range(2):
         expect(api.push("q", "tomorrow", delay=86400), 200)
     run = queue("move", "q", "dead")
-    assert (run.status, run.text) == (0, "OK (1 job moved)\n")
-    assert "2 delayed and 1 leased ones stay in 'q'" in run.error
+    assert (run.status, run.text) == (1, "") and "1 job moved" in run.error
+    assert "2 delayed and 1 leased jobs stay in 'q'" in run.error
     assert queue("move", "dead", "q").error == ""
 
 

@@ -37,8 +37,8 @@ def paths(server):
     [
         (["get", "k"], DONE),
         (["import", "items"], DONE),
-        (["export"], answer(data=[])),
-        (["queue", "pop", "q", "--wait", "1s"], answer(value="v")),
+        (["export", "--of", "values"], answer(data=[])),
+        (["queue", "pop", "q", "--wait", "1s", "--lease", "0s"], answer(value="v")),
         (["blob", "put", "k", "items"], DONE),
         (["blob", "get", "k"], Answer(headers={"Content-Type": "a/b"})),
     ],
@@ -189,7 +189,7 @@ def test_a_node_without_a_leader_is_worth_more_than_silent_ones(insic, place):
 
 @pytest.mark.extra
 @pytest.mark.slow
-@pytest.mark.parametrize("words", [["set", "k", "v"], ["queue", "pop", "q"]])
+@pytest.mark.parametrize("words", [["set", "k", "v"], ["queue", "pop", "q", "--lease", "0s"]])
 def test_after_no_leader_a_silent_node_does_not_make_the_outcome_unknown(insic, words):
     with FakeServer(NO_LEADER) as node, SilentPort() as silent:
         insic.configure(node.binding, silent.binding)

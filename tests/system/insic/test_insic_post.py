@@ -128,7 +128,7 @@ def test_no_other_response_acks_or_writes(work, api, route):
     run = finish(work("--burst"))
     found = errors(api)
     assert {text: found.get(text) for text in failures if text not in found.get(text, "")} == {}
-    assert (run.status, len(route.jobs), api.get("written").status) == (0, len(failures), 404)
+    assert (run.status, len(route.jobs), api.get("written").status) == (1, len(failures), 404)
     assert 'ignoring the field "do"' in run.error
 
 
@@ -230,7 +230,7 @@ def test_calls_commit_as_they_were_written(work, api, route):
 def test_a_forbidden_call_fails_only_its_job(work, tenant, route):
     route.script["outside"] = [done(WRITE)]
     fill(tenant.owner, "outside", "good", **ONCE)
-    assert finish(work("--burst", "--key", tenant.key(prefix="q").token)).status == 0
+    assert finish(work("--burst", "--key", tenant.key(prefix="q").token)).status == 1
     assert "FORBIDDEN" in errors(tenant.owner)["outside"]
     assert await_drained(tenant.owner)["completed"] == 1
 

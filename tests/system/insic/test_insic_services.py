@@ -149,9 +149,9 @@ def test_push_prints_the_new_length_and_ok(insic):
 
 def test_pop_prints_the_item(insic):
     with FakeServer(answer(key="jobs", value="a\nb", index=7)) as server:
-        run = insic.at(server, "queue", "pop", "jobs")
+        run = insic.at(server, "queue", "pop", "jobs", "--lease", "0s")
     assert (run.status, run.out, run.err) == (0, b"a\nb\n", b"")
-    posted(server, "/queue/pop", {"key": "jobs"})
+    posted(server, "/queue/pop", {"key": "jobs", "lease": 0})
 
 
 @pytest.mark.parametrize(
@@ -159,15 +159,15 @@ def test_pop_prints_the_item(insic):
 )
 def test_pop_waits_when_told_to(insic, words):
     with FakeServer(answer(key="jobs", value="v", index=7)) as server:
-        run = insic.at(server, "queue", "pop", *words.split())
+        run = insic.at(server, "queue", "pop", *words.split(), "--lease=0s")
     assert (run.status, run.out) == (0, b"v\n")
-    posted(server, "/queue/pop", {"key": "jobs", "wait": 2.5})
+    posted(server, "/queue/pop", {"key": "jobs", "lease": 0, "wait": 2.5})
 
 
 def test_pop_of_a_queue_with_a_strange_name(insic):
     with FakeServer(answer(key="--waiting", value="v", index=7)) as server:
-        assert insic.at(server, "queue", "pop", "--waiting").out == b"v\n"
-    posted(server, "/queue/pop", {"key": "--waiting"})
+        assert insic.at(server, "queue", "pop", "--lease=0s", "--", "--waiting").out == b"v\n"
+    posted(server, "/queue/pop", {"key": "--waiting", "lease": 0})
 
 
 @pytest.mark.parametrize(
@@ -191,10 +191,10 @@ def test_a_leased_item_is_printed_after_its_id(insic):
     with FakeServer(answer(key="jobs", **item)) as server:
         assert insic.at(server, "queue", "pop", "jobs", "--lease", "30s").out == b"1-2-3\ta b\n"
     posted(server, "/queue/pop", {"key": "jobs", "lease": 30})
-    with FakeServer(answer(key="jobs", items=[item, item])) as server:
+    with FakeServer(answer(data=[{"key": "jobs", "lease": 30}]), answer(items=[item, item])) as server:
         run = insic.at(server, "queue", "pop", "jobs", "--count", "5")
     assert run.out == b"1-2-3\ta b\n" * 2
-    posted(server, "/queue/pop", {"key": "jobs", "count": 5})
+    posted(server, "/queue/pop", {"key": "jobs", "count": 5, "lease": 30})
 
 
 def test_a_lost_lease_is_a_conflict(insic):
@@ -239,11 +239,11 @@ def test_the_wait_comes_on_top_of_the_timeout(insic):
         return answer(key="jobs", value="v", index=7)
 
     with FakeServer(respond=late) as server:
-        run = insic.at(server, "--timeout", "1s", "queue", "pop", "jobs", "--wait", "5s")
+        run = insic.at(server, "--timeout", "1s", "queue", "pop", "jobs", "--wait", "5s", "--lease=0s")
         assert (run.status, run.out) == (0, b"v\n")
     with FakeServer(HANG) as server:
         begun = time.monotonic()
-        run = insic.at(server, "--timeout", "1s", "queue", "pop", "jobs")
+        run = insic.at(server, "--timeout", "1s", "queue", "pop", "jobs", "--lease=0s")
         assert run.status == 1 and "OUTCOME_UNKNOWN" in run.error
         timing.expect_below(time.monotonic() - begun, 2.1)
 

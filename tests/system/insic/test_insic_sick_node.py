@@ -184,7 +184,7 @@ def test_a_call_returns_to_its_node_if_the_ready_one_refuses_it(insic, serve, li
 
 @pytest.mark.parametrize(
     "line, own",
-    [("set k v", READY), ("queue pop q", NO_LEADER)],
+    [("set k v", READY), ("queue pop q --lease 0s", NO_LEADER)],
     ids=["slow", "without a key"],
 )
 def test_a_call_stays(insic, serve, line, own):

@@ -101,7 +101,7 @@ def test_after_is_passed_on(insic, words):
         ("t --after=", "--after must be the index of an event such as 42, not ''"),
         ("t --after", "a value is missing, as in '--after N'"),
         ("--after 5", "'subscribe' takes at least 1 argument, not 0"),
-        ("a --afte 5", "'subscribe' has no flag '--afte'"),
+        ("a --afte 5", "'subscribe' has no flag '--afte'; put '--' before such an argument"),
         ("a " * 17, "a subscription has at most 16 topics"),
     ],
 )

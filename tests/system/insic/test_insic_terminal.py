@@ -110,3 +110,17 @@ def test_the_headers_of_a_blob_are_shown_like_a_table(insic):
     insic("blob", "put", "b", "-", "--disposition", "a\x9b2J", stdin=b"x")
     assert "a?2J\n" in insic("blob", "stat", "b").text
     assert "a\x9b2J" in insic("-o", "json", "blob", "stat", "b").text
+
+
+def test_a_list_without_a_limit_stops_at_100(terminal, api):
+    expect(api.batchset([(f"k{number:03}", "") for number in range(151)]), 200)
+    *keys, note = terminal("iterate", "prefix", "k", "50").splitlines()
+    assert keys == [f"k{number:03}" for number in range(50, 150)]
+    assert note == "Note: more keys follow; continue with: insic iterate prefix 'k' 150"
+    ranged = terminal("iterate", "prefix", "k", "--reverse", "--to", "k150")
+    assert ranged.endswith("insic iterate prefix 'k' 100 --to 'k150' --reverse\n")
+    expect(api.queue_new("q"), 200)
+    pushes = [{"call": "/queue/push", "key": "q", "value": ""}] * 101
+    expect(api.post("/transaction", {"do": pushes}), 200)
+    _, *jobs, note = terminal("queue", "items", "q").splitlines()
+    assert len(jobs) == 100 and "more jobs follow" in note

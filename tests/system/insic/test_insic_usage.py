@@ -50,7 +50,7 @@ def test_flags_stand_before_and_behind_the_command(insic, server, arguments):
     "value", ["-5", "-1.5e3", "--", "-x", "--value", "--dashed-text", "---", "-o5", "--rooted"]
 )
 def test_what_is_no_flag_is_an_argument(insic, server, value):
-    marked = ["--", value] if value == "--" else [value]
+    marked = ["--", value] if re.match("--($|[a-z])", value) else [value]
     assert insic.at(server, "set", "k", *marked).out == b"OK\n"
     assert server.last.json == {"key": "k", "value": value}
 
@@ -69,10 +69,9 @@ def test_a_value_that_looks_like_a_flag_is_never_stored_as_something_else(insic,
     assert run.status == 2 and not server.asked
 
 
-def test_a_help_flag_among_arguments_is_an_argument(insic, server):
-    assert insic.at(server, "set", "k", "--help").out == b"OK\n"
-    assert server.last.json == {"key": "k", "value": "--help"}
-    assert insic.at(server, "set", "k", "--version").out == b"OK\n"
+def test_a_help_flag_among_arguments_is_no_value(insic, server):
+    for flag in "--help", "--version":
+        assert insic.at(server, "set", "k", flag).status == 2 and not server.asked
 
 
 # ---- wrong usage
@@ -117,11 +116,11 @@ def test_wrong_usage_shows_what_would_be_right(insic, arguments, message):
 @pytest.mark.parametrize(
     "arguments, message, usage",
     [
-        ("get", "'get' takes 1 argument, not 0", "insic get <key> [--raw]"),
-        ("get a b", "'get' takes 1 argument, not 2", "insic get <key> [--raw]"),
+        ("get", "'get' takes 1 argument, not 0", "insic get <key> [--raw] [--stale]"),
+        ("get a b", "'get' takes 1 argument, not 2", "insic get <key> [--raw] [--stale]"),
         ("set a", "'set' takes 2 arguments, not 1", "insic set <key> <value>"),
         ("set a b c", "'set' takes 2 arguments, not 3", "insic set <key> <value>"),
-        ("get a --jsno", "'get' has no flag '--jsno'", "insic get <key> [--raw]"),
+        ("get a --jsno", "'get' has no flag '--jsno'; put '--' before such an argument", "insic get <key> [--raw] [--stale]"),
         ("delete", "'delete' takes 1 argument, not 0", "insic delete <key> [--prefix] [--all]"),
         ("setnx a", "'setnx' takes 2 arguments, not 1", "insic setnx <key> <value>"),
         ("cas a b", "'cas' takes 3 arguments, not 2", "insic cas <key> <old> <new>"),
@@ -213,30 +212,30 @@ def test_the_timeout_is_kept(insic):
 # ---- help and version
 
 COMMANDS = {
-    "get": "get <key> [--raw]",
+    "get": "get <key> [--raw] [--stale]",
     "set": "set <key> <value>",
     "delete": "delete <key> [--prefix] [--all]",
     "setnx": "setnx <key> <value>",
     "cas": "cas <key> <old> <new>",
     "bump": "bump <key> <n> [--exact]",
     "iterate prefix": "iterate prefix <prefix> [offset] [limit] [--values]",
-    "batchget": "batchget <key>...",
-    "cache batchget": "cache batchget <key>...",
-    "atomic batchget": "atomic batchget <key>...",
+    "batchget": "batchget <key>... [--stale]",
+    "cache batchget": "cache batchget <key>... [--stale]",
+    "atomic batchget": "atomic batchget <key>... [--stale]",
     "lock list": "lock list [prefix]",
     "batchset": "batchset <file.json>",
     "batchdelete": "batchdelete <file.json>",
-    "export": "export [prefix]",
+    "export": "export [prefix] [--of values]",
     "import": "import <file> [--if-absent]",
     "cache set": "cache set <key> <value> [ttl] [--evict]",
-    "cache get": "cache get <key> [--wait 5s] [--raw]",
+    "cache get": "cache get <key> [--wait 5s] [--raw] [--stale]",
     "cache setnx": "cache setnx <key> <value> [ttl] [--evict]",
     "cache cas": "cache cas <key> <old> <new> [ttl]",
     "cache iterate": "cache iterate <prefix> [offset] [limit] [--values]",
     "cache delete": "cache delete <key> [--prefix] [--all]",
     "cache touch": "cache touch <key> [ttl]",
     "atomic new": "atomic new <key> [true|false] [--value N]",
-    "atomic get": "atomic get <key>",
+    "atomic get": "atomic get <key> [--stale]",
     "holders": "holders <key>",
     "unlock": "unlock <key> <fence>",
     "lock": "lock <key> [--ttl 30s] [--wait 10s] -- <command>...",

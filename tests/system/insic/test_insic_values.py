@@ -167,8 +167,8 @@ def test_iterate_prints_values_on_request(insic, command, path):
         run = insic.at(server, *command, "p", "--values")
         assert (run.status, run.text, run.err) == (0, "a\t1\nb\t2\n\n", b"")
         assert [asked.path for asked in server.asked] == ["/db/api/v1" + path] * 2
-        assert server.asked[0].query == {"prefix": "p", "offset": "0", "limit": "100", "values": "true"}
-        assert server.last.query == {"prefix": "p", "after": "b", "limit": "98", "values": "true"}
+        assert server.asked[0].query == {"prefix": "p", "offset": "0", "limit": "1000", "values": "true"}
+        assert server.last.query == {"prefix": "p", "after": "b", "limit": "1000", "values": "true"}
         assert insic.at(server, *command, "p").out == b"a\n"
 
 

@@ -153,7 +153,7 @@ def test_a_job_that_takes_too_long_fails_and_the_next_one_runs(work, api):
     fill(api, *scripts, "echo done", max_attempts=1, dead="dead")
     with work('eval "$(cat)"', "--job-timeout", "4s", "--jobs", "2", "--burst") as running:
         run = running.end(timeout=30)
-    assert (run.status, run.text) == (0, "done\n")
+    assert (run.status, run.text) == (1, "done\n")
     errors = {item["value"]: item["error"] for item in api.all_items("dead")}
     assert {value: error.replace("Terminated\n", "") for value, error in errors.items()} == scripts
 
@@ -163,7 +163,7 @@ def test_a_job_that_takes_too_long_fails_and_the_next_one_runs(work, api):
 def test_a_command_that_ignores_its_time_limit_is_killed(work, api):
     fill(api, "v", max_attempts=1, dead="dead", lease=600)
     with work("trap '' TERM; sleep 600", "--job-timeout", "500ms", "--burst") as running:
-        assert running.end(timeout=30).status == 0
+        assert running.end(timeout=30).status == 1
     assert "timed out after 500ms" in api.all_items("dead")[0]["error"]
 
 

@@ -103,7 +103,7 @@ Test(command, usage_shows_the_root_flag_where_it_is_needed)
     fclose(out);
     cr_expect_str_eq(text, "Usage: insic --root api add <name> [--scope ID] [--rights read] "
                            "[--prefix a/] [--expires-in 24h]\n"
-                           "Usage: insic get <key> [--raw]\n");
+                           "Usage: insic get <key> [--raw] [--stale]\n");
     free(text);
 }
 

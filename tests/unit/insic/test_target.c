@@ -23,6 +23,8 @@ static void refuse(const char *message, void *)
     "  n1: {raftBinding: '" raft "', httpBinding: '" http "', nodeSecret: s}\n"
 #define TLS "tls: {cert: c, key: k, ca: a}\n"
 
+static const struct endpoints no_endpoints;
+
 static void parse(struct config *config, const char *text)
 {
     cr_assert_eq(config_parse(config, slice_text(text), "f.yaml", refuse, NULL), 0);
@@ -34,7 +36,7 @@ Test(target, the_default_leader_comes_first_then_the_others_as_in_the_file)
     struct targets targets;
     const struct options options = {0};
     parse(&config, THREE);
-    cr_assert_eq(targets_choose(&targets, &options, &config), 0);
+    cr_assert_eq(targets_choose(&targets, &options, &no_endpoints, &config), 0);
     cr_assert_eq(targets.count, 3);
     cr_expect_str_eq(targets.list[0].name, "n1 (http://10.0.0.2:80)");
     cr_expect_str_eq(targets.list[0].url, "http://10.0.0.2:80");
@@ -52,13 +54,13 @@ Test(target, a_named_node_is_the_only_one)
     struct targets targets;
     struct options options = {.target = "n2"};
     parse(&config, THREE);
-    cr_assert_eq(targets_choose(&targets, &options, &config), 0);
+    cr_assert_eq(targets_choose(&targets, &options, &no_endpoints, &config), 0);
     cr_assert_eq(targets.count, 1);
     cr_expect_str_eq(targets.list[0].url, "http://10.0.0.3:80");
     targets_fini(&targets);
     options.target = "n3";
     capture_begin();
-    cr_expect_eq(targets_choose(&targets, &options, &config), E_USAGE);
+    cr_expect_eq(targets_choose(&targets, &options, &no_endpoints, &config), E_USAGE);
     char *text = capture_end();
     cr_expect_str_eq(text,
                      "Error: --target: no node 'n3' in the configuration; it has: n0 n1 n2\n");
@@ -95,7 +97,7 @@ Test(target, a_binding_and_a_domain_make_url_and_address)
         struct targets targets;
         const struct options options = {0};
         parse(&config, cases[i].node);
-        cr_assert_eq(targets_choose(&targets, &options, &config), 0);
+        cr_assert_eq(targets_choose(&targets, &options, &no_endpoints, &config), 0);
         const struct target *target = &targets.list[0];
         cr_expect_str_eq(target->url, cases[i].url, "case %zu", i);
         cr_expect_str_eq(target->connect_to ? target->connect_to : "none",
@@ -105,43 +107,6 @@ Test(target, a_binding_and_a_domain_make_url_and_address)
         targets_fini(&targets);
         config_fini(&config);
     }
-}
-
-static void expect_endpoint(const char *endpoint, const char *url)
-{
-    struct targets targets;
-    const struct options options = {.endpoint = endpoint};
-    capture_begin();
-    int error = targets_choose(&targets, &options, NULL);
-    char *text = capture_end();
-    if (url) {
-        cr_expect_eq(error, 0, "%s: %s", endpoint, text);
-        cr_expect_eq(targets.count, 1);
-        cr_expect_str_eq(targets.list[0].url, url);
-    } else {
-        cr_expect_eq(error, E_USAGE, "%s", endpoint);
-        cr_expect_not_null(strstr(text, endpoint));
-    }
-    free(text);
-    targets_fini(&targets);
-}
-
-Test(target, an_endpoint_is_a_url_with_or_without_the_path_of_the_api)
-{
-    expect_endpoint("http://127.0.0.1:8443", "http://127.0.0.1:8443");
-    expect_endpoint("http://127.0.0.1:8443/", "http://127.0.0.1:8443");
-    expect_endpoint("HTTPS://Db.example.org", "HTTPS://Db.example.org");
-    expect_endpoint("https://[::1]:8443/db/api/v1", "https://[::1]:8443");
-    expect_endpoint("http://h/db/api/v1/", "http://h");
-    expect_endpoint("http://h/a/b", "http://h/a/b");
-    expect_endpoint("http://h/a/db/api/v1", "http://h/a");
-    expect_endpoint("127.0.0.1:8443", NULL);
-    expect_endpoint("h", NULL);
-    expect_endpoint("http://", NULL);
-    expect_endpoint("ftp://h", NULL);
-    expect_endpoint("http://user:secret@h", NULL);
-    expect_endpoint("http://h/?q", NULL);
-    expect_endpoint("http://h/#f", NULL);
 }
 
 #define ROOT                                                                                       \
@@ -167,7 +132,10 @@ Test(target, root_comes_before_key_and_key_before_environment)
         char token[TARGET_TOKEN_BYTES] = "";
         const struct options options = {.root = cases[i].root, .key = cases[i].key};
         capture_begin();
-        int error = target_token(token, &options, &config, cases[i].environment);
+        cr_assert_eq(cases[i].environment ? setenv("INSI_API_KEY", cases[i].environment, 1)
+                                          : unsetenv("INSI_API_KEY"),
+                     0);
+        int error = target_token(token, &options, &no_endpoints, &config);
         char *text = capture_end();
         cr_expect_eq(error, cases[i].expected ? 0 : E_USAGE, "case %zu", i);
         cr_expect_str_eq(token, cases[i].expected ? cases[i].expected : "", "case %zu", i);
@@ -185,11 +153,11 @@ Test(target, a_token_has_a_longest_length)
     memset(longer, 'x', sizeof(longer));
     longer[sizeof(longer) - 1] = '\0';
     struct options options = {.key = longest};
-    cr_expect_eq(target_token(token, &options, NULL, NULL), 0);
+    cr_expect_eq(target_token(token, &options, &no_endpoints, NULL), 0);
     cr_expect_str_eq(token, longest);
     options.key = longer;
     capture_begin();
-    cr_expect_eq(target_token(token, &options, NULL, NULL), E_USAGE);
+    cr_expect_eq(target_token(token, &options, &no_endpoints, NULL), E_USAGE);
     char *text = capture_end();
     cr_expect_str_eq(text, "Error: --key is too long for a token\n");
     free(text);
