@@ -151,6 +151,8 @@ static int call_body(const struct insic_command *command, struct arguments *argu
     }
     if (arguments_flag(arguments, "--evict"))
         json_object_set_new(body, "evict", json_true());
+    if (arguments_flag(arguments, "--follow-up"))
+        json_object_set_new(body, "follow_up", json_true());
     if (arguments_flag(arguments, "--exact"))
         json_object_set_new(body, "exact", json_true());
     if (error != 0)

@@ -12,7 +12,6 @@
 #include "insic/text/input.h"
 #include "insic/text/json_text.h"
 #include "insic/text/print.h"
-#include "insic/text/topics.h"
 
 #define SUBSCRIBE_AFTER "--after"
 
@@ -75,8 +74,6 @@ int command_subscribe(struct client *client, struct arguments *arguments)
         print_error("Error", "a subscription has at most %d topics", LIMIT_TOPICS);
         return E_USAGE;
     }
-    for (unsigned i = 0; i < arguments->count; i++)
-        topics_check_pattern(arguments->list[i]);
     print_end_on_signals();
     return subscription_follow(client, arguments->list, arguments->count, after ? &position : NULL);
 }

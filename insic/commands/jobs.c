@@ -426,31 +426,49 @@ static int jobs_move_first(struct jobs_change *change, uint64_t count)
     return error;
 }
 
-/* Moves the jobs that are ready now. Those that fail again at once return to the end of the queue
- * meanwhile, so the last of several calls names its jobs. */
-static int jobs_move_all(struct jobs_change *change)
+/* Notes the jobs that are held back, and returns the number of ready ones. */
+static int jobs_count(struct jobs_change *change, uint64_t *out_ready)
 {
     char *query = URL_QUERY("key", change->key);
     const struct call call = {.path = "/queue/length", .query = query, .keep_quiet = true};
     json_t *answer = NULL;
     int error = client_call(change->client, &call, &answer);
-    uint64_t count = (uint64_t)json_integer_value(json_object_get(answer, "length"));
-    bool has_more = false;
+    *out_ready = (uint64_t)json_integer_value(json_object_get(answer, "length"));
     change->delayed = json_integer_value(json_object_get(answer, "delayed"));
     change->leased = json_integer_value(json_object_get(answer, "leased"));
     change->blocked = (uint64_t)json_integer_value(json_object_get(answer, "blocked"));
     json_decref(answer);
     free(query);
-    if (error != 0)
-        return error;
-    if (change->blocked > 0)
-        return jobs_move_ordered(change, count + change->blocked);
+    return error;
+}
+
+/* Jobs that fail again at once return to the end of the queue meanwhile, so the last of several
+ * calls names its jobs. */
+static int jobs_move_ready(struct jobs_change *change, uint64_t count)
+{
+    bool has_more;
+    int error;
     do
         error = jobs_send(change, NULL, &has_more);
     while (error == 0 && has_more && change->done + change->skipped + LIMIT_BATCH_ITEMS <= count);
     if (error != 0 || !has_more || change->done >= count)
         return error;
     return jobs_move_first(change, count - change->done);
+}
+
+/* Moves the jobs that are ready now. If fewer move, a consumer has taken some, and may still fail
+ * them. */
+static int jobs_move_all(struct jobs_change *change)
+{
+    uint64_t count;
+    int error = jobs_count(change, &count);
+    if (error != 0)
+        return error;
+    if (change->blocked > 0)
+        return jobs_move_ordered(change, count + change->blocked);
+    error = jobs_move_ready(change, count);
+    const bool leaves_some = change->delayed + change->leased > 0 || change->first_skipped[0];
+    return error == 0 && !leaves_some && change->done < count ? jobs_count(change, &count) : error;
 }
 
 /* Reports no errors, because the token may lack the right to list queues. */

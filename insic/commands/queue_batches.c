@@ -12,6 +12,8 @@ int command_queue_batch_new(struct client *client, struct arguments *arguments)
     struct call call = {.path = "/queue/batch/new",
                         .body = json_pack("{s:s, s:s}", "key", key, "then", then)};
     int error = command_add_duration(arguments, "--seal-after", call.body, "seal_after");
+    if (arguments_flag(arguments, "--always"))
+        json_object_set_new(call.body, "always", json_true());
     command_add_follow_up(arguments, call.body);
     if (error == 0)
         return client_call_ok(client, &call);
@@ -37,8 +39,8 @@ int command_queue_batch_cancel(struct client *client, struct arguments *argument
 
 int command_queue_batch_get(struct client *client, struct arguments *arguments)
 {
-    static const char *const members[] = {"state",  "ended", "open", "succeeded",
-                                          "failed", "then",  NULL};
+    static const char *const members[] = {"state",  "ended", "open",   "succeeded",
+                                          "failed", "then",  "always", NULL};
     char *query = URL_QUERY("key", arguments->list[0]);
     const struct call call = {.path = "/queue/batch/get", .query = query};
     json_t *batch = NULL;
@@ -47,7 +49,7 @@ int command_queue_batch_get(struct client *client, struct arguments *arguments)
         error = client_refuse_answer();
     for (size_t i = 0; error == 0 && !client->options->json && members[i]; i++) {
         const json_t *value = json_object_get(batch, members[i]);
-        if (!value) /* `then`, if it is outside the token's prefix */
+        if (!value) /* `always`, or a `then` outside the token's prefix */
             continue;
         printf("%s: ", members[i]);
         print_json_name(stdout, value);

@@ -114,6 +114,8 @@ int command_token(struct client *client, struct arguments *arguments)
         return error;
     }
     json_object_set_new(body, "expires_in", lifetime);
+    if (arguments_flag(arguments, "--all"))
+        json_object_set_new(body, "all", json_true());
     if (arguments_flag(arguments, "--topic"))
         json_object_set_new(body, "topics", arguments_flag_texts(arguments, "--topic"));
     const struct call call = {.path = "/token", .body = body, .is_read = true};
@@ -155,17 +157,19 @@ static bool api_confirm_delete(const struct arguments *arguments)
 
 int command_api_delete(struct client *client, struct arguments *arguments)
 {
+    if (!arguments_flag(arguments, "--data")) {
+        print_error("Error", "add --data to delete the tenant's data and all its keys, or use "
+                             "'api revoke' to end only this key");
+        return E_USAGE;
+    }
     if (!api_confirm_delete(arguments))
         return E_IO;
     const struct slice key = target_token_trim(arguments->list[0]);
     const char *field = api_field_of(key);
     const struct call call = {
         .path = "/admin/api/delete",
-        .body = json_pack("{s:s%}", field, key.data, key.len),
-        .missing = strcmp(field, "scope") == 0 ? "no such scope" : "no such API key",
-        .conflict = "other API keys use this data: 'api revoke' keeps it, --data ends them all"};
-    if (arguments_flag(arguments, "--data"))
-        json_object_set_new(call.body, "data", json_true());
+        .body = json_pack("{s:s%, s:b}", field, key.data, key.len, "data", true),
+        .missing = strcmp(field, "scope") == 0 ? "no such scope" : "no such API key"};
     return client_call_ok(client, &call);
 }
 

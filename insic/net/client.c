@@ -230,7 +230,7 @@ static int client_report_refusal(const struct call *call, const struct target *t
     else if (answer->status == 412 && call->conflict)
         print_error("Conflict", "%s (%s)", call->conflict, type);
     else if (is_conflict)
-        print_error("Conflict", "%s%s", place, call->conflict ? call->conflict : message);
+        print_error("Conflict", "%s%s", place, message);
     else
         print_error(client_code_of(answer, type) == E_CONFLICT ? "Conflict" : "Error", "%s%s (%s)",
                     place, message, type);

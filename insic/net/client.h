@@ -66,7 +66,7 @@ struct call {
     struct http_upload *upload; /* PUT body; --timeout then limits each pause */
     const char *token;          /* NULL: the client's */
     const char *missing;        /* message for 404 NOT_FOUND; NULL: use the server's */
-    const char *conflict;       /* message for 409 CONFLICT or 412; NULL: use the server's */
+    const char *conflict;       /* message for 412; NULL: use the server's */
     const char *subject;        /* "key 'a'", for a CONFLICT that names its reason; NULL: none */
     uint64_t timeout_ms;        /* instead of --timeout; 0: --timeout */
     json_t **refusal;           /* takes a refusal, and errors are not reported; NULL: they are */

@@ -98,8 +98,8 @@ static const char *reply_read_field(struct route_reply *reply, const char *name,
         if (!json_is_string(value))
             return ", but \"error\" is not a string";
         reply_quote(reply, reply_string(value), false);
-    } else if (strcmp(name, "outcome") != 0) {
-        snprintf(reply->unused, sizeof(reply->unused), "%s", name);
+    } else if (reply->kind != REPLY_READY && strcmp(name, "outcome") != 0) {
+        return ", but it has a field that its outcome does not take";
     }
     return NULL;
 }

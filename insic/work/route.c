@@ -204,7 +204,6 @@ static void route_send(struct work_route *route, const char *secret, const json_
         snprintf(out->answer.problem, sizeof(out->answer.problem), "%s", wait.problem);
     reply_read(out, wait.is_probe);
     reply_hide_secret(out->problem, route->secret);
-    reply_hide_secret(out->unused, route->secret);
 }
 
 void route_send_job(struct work_route *route, struct route_reply *out)

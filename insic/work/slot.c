@@ -459,11 +459,12 @@ int work_nack(struct work *work, json_t *error, uint64_t delay_ms)
         work, json_pack("{s:o, s:O}", "delay", command_seconds(delay_ms), "error", error));
 }
 
-/* If the conflict is a lost lease, the second nack gets it too. */
 int work_nack_dead(struct work *work, json_t *error)
 {
-    int result = work_send_nack(work, json_pack("{s:b, s:O}", "dead", true, "error", error));
-    return result == E_CONFLICT ? work_nack(work, error, work_retry_delay_ms(work)) : result;
+    const int result = work_send_nack(work, json_pack("{s:b, s:O}", "dead", true, "error", error));
+    if (result == E_CONFLICT)
+        print_error("Error", "the job has not become a dead letter: %s", work->client->problem);
+    return result;
 }
 
 uint64_t work_retry_delay_ms(const struct work *work)

@@ -82,7 +82,7 @@ int work_commit(struct work *work, struct slice calls, char *problem, size_t pro
 /* Fails the attempt. The error is borrowed, and has the form of relay_error. */
 int work_nack(struct work *work, json_t *error, uint64_t delay_ms);
 
-/* Makes the job a dead letter. If its queue has no "dead", the attempt fails as usual. */
+/* Makes the job a dead letter. */
 int work_nack_dead(struct work *work, json_t *error);
 
 /* Returns the job, and the attempt does not count. */

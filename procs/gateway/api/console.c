@@ -45,7 +45,6 @@
     X(schedules, js, CONSOLE_SCRIPT)                                                               \
     X(stream, js, CONSOLE_SCRIPT)                                                                  \
     X(tenants, js, CONSOLE_SCRIPT)                                                                 \
-    X(topics, js, CONSOLE_SCRIPT)                                                                  \
     X(tree, js, CONSOLE_SCRIPT)                                                                    \
     X(usage, js, CONSOLE_SCRIPT)                                                                   \
     X(values, js, CONSOLE_SCRIPT)                                                                  \

@@ -59,7 +59,8 @@ function cancelBatch(context, key) {
   ask(context, {
     title: "Cancel this batch?",
     body: [paragraph("This removes the open parts of ", code(key), ", also running ones. " +
-      "They count as failed, and the final job follows. It cannot be undone.")],
+      "They count as failed. The final job becomes a dead letter, unless the batch was begun " +
+      "with “always”. It cannot be undone.")],
     verb: "Cancel batch",
     refusal: "Let it run",
     destroys: true,

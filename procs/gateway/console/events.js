@@ -3,14 +3,13 @@
 import { withEncoding } from "./content.js";
 import { show } from "./dialog.js";
 import {
-  badge, button, code, empty, hint, html, muted, notice, paragraph, say, table, update,
+  badge, button, code, empty, html, muted, notice, paragraph, say, table, update,
 } from "./dom.js";
 import { input, searchForm, select } from "./fields.js";
 import * as format from "./format.js";
 import { indented } from "./json.js";
 import { address, go } from "./route.js";
 import { Stream } from "./stream.js";
-import { patternWarning } from "./topics.js";
 import { Heading, repeat } from "./view.js";
 
 /**
@@ -146,6 +145,5 @@ export function eventsView(context) {
   heading.offer(toggle);
   const subscribe = () => go(address("events", { topic: topic.value, show: beginning.value }));
   const form = searchForm({ Topic: topic, Show: beginning }, "Subscribe", subscribe);
-  const hints = [patternWarning([topic.value])].filter(Boolean).map((text) => hint(text));
-  return [heading.element, form, ...hints, paragraph(state, " ", total), problem, rows];
+  return [heading.element, form, paragraph(state, " ", total), problem, rows];
 }

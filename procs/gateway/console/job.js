@@ -8,7 +8,7 @@ import { moveJobs, removeJobs, retryJobs, runNow } from "./job_actions.js";
 import { membersOf, nameOf, wholeError } from "./job_cells.js";
 import { batchLink, orderKeyLink, queueLink, TABS } from "./jobs.js";
 import { Journal } from "./journal.js";
-import { findQueue, mayChange } from "./queue_actions.js";
+import { findQueue } from "./queue_actions.js";
 import { holdOf } from "./queue_activity.js";
 import { address, go } from "./route.js";
 import {
@@ -167,7 +167,7 @@ export function jobView(context, key, id) {
     /** @type {(Run | undefined)[]} */
     const [last] = runs.data;
     const again = () => last && runAgain(context, key, last, (job) => open({ key, job }));
-    heading.offer(...(last && mayRunAgain(context, queue, last)
+    heading.offer(...(last && mayRunAgain(context, last)
       ? [button("Run again", again, "primary")] : []));
     const results = resultCard ? [resultCard] : [];
     // The runs of a dead letter are in the queues that it may have come from.
@@ -200,7 +200,7 @@ export function jobView(context, key, id) {
     const retry = () => retryJobs(context, jobs, () => open({ key: jobs.items[0].from, job: id }));
     const signal = () => journal.sendSignal(jobs.items[0]);
     const pause = journal.pauseOf(job); // “Run now” does not end a sleep or a wait.
-    heading.offer(...(mayChange(context, queue) ? [
+    heading.offer(...(context.mayWrite ? [
       ...(job.from ? [button("Retry", retry, "primary")] : []),
       ...(job.state === "delayed"
         ? [button("Run now", () => runNow(context, jobs), pause ? "" : "primary")] : []),

@@ -109,7 +109,8 @@ class Rails(Shop):
         return self.with_port(command).replace("default", queue).strip()
 
     def work_until_idle(self, queue: str = "default") -> None:
-        self.run(self.work_command(queue) + " --burst")
+        """Jobs may fail, which gives status 3."""
+        self.run(self.work_command(queue) + " --burst --exit-codes || [ $? = 3 ]")
 
     def work_until_warned(self, warning):
         """Starts an insic that sends one job at a time."""

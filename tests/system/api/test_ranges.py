@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from fake_server import DROP, FakeServer, answer, refusal
+from fake_server import DROP, FakeServer, answer
 from harness import quotas
 from harness.calls import KINDS, each_kind, fill
 from harness.client import expect

@@ -54,7 +54,7 @@ def test_each_mistake_is_undone_while_clients_write(make_cluster, tmp_path):
             assert "OK" in run_undo(cluster, *steps, replace=real).splitlines()
             assert shop.get("cart:1").data == "old"
             expect(shop.delete("cart:1"), 200)
-        printed = run_undo(cluster, *blocks("Overwritten values", UNDO), replace=real)
+        printed = run_undo(cluster, *blocks("Overwritten values", UNDO), replace=real, status=1)
         assert "to overwrite: value 'price:1': old 'old', present 'wrong'" in printed
         assert printed.endswith("ended, but 1 kept key differs from the old state\n")
         assert [shop.get(key).data for key in ("price:1", "price:2")] == ["old", "new"]

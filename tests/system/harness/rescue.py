@@ -91,7 +91,7 @@ def keyboard(typed):
         os.close(theirs)
 
 
-def run_undo(cluster, *blocks, replace=None):
+def run_undo(cluster, *blocks, replace=None, status=0):
     """Runs blocks of commands of UNDO in one shell, on the machine of the cluster's first node.
     The answer to a question is yes. Returns what they print."""
     script = "\n".join(line.strip() for block in blocks for line in block)
@@ -119,7 +119,7 @@ def run_undo(cluster, *blocks, replace=None):
             timeout=120,
             check=False,
         )
-    assert run.returncode == 0, run.stdout + run.stderr
+    assert run.returncode == status, run.stdout + run.stderr
     return run.stdout
 
 

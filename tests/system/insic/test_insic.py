@@ -341,11 +341,12 @@ def test_api_add(insic):
 
 def test_api_delete(insic):
     with FakeServer(answer(index=3), refusal(404, "NOT_FOUND", f"unknown: {KEY}")) as server:
-        run = root(insic, server, "api", "delete", KEY)
+        assert root(insic, server, "api", "delete", KEY).status == 2 and not server.asked
+        run = root(insic, server, "api", "delete", KEY, "--data")
         assert (run.status, run.out, run.err) == (0, b"OK\n", b"")
         assert server.last.path == "/db/api/v1/admin/api/delete"
-        assert server.last.json == {"key": KEY} and server.last.token == ROOT
-        run = root(insic, server, "api", "delete", KEY)
+        assert server.last.json == {"key": KEY, "data": True} and server.last.token == ROOT
+        run = root(insic, server, "api", "delete", KEY, "--data")
         assert (run.status, run.error) == (1, "Error: no such API key\n")
 
 
@@ -410,7 +411,7 @@ def test_white_space_around_a_key_is_ignored(insic, shared, padded):
         ["api", "verify", alias],
         ["alias", "delete", alias],
         [*as_root, "api", "revoke", first],
-        [*as_root, "api", "delete", second],
+        [*as_root, "api", "delete", second, "--data"],
     ):
         run = insic(*words)
         assert run.status == 0, (words, run.error)

@@ -64,7 +64,7 @@ def test_a_burst_waits_for_the_limit_but_not_for_a_pause(insic, queue, api):
 
 
 def test_work_runs_parts_that_add_parts_and_then_the_final_job(insic, queue, api):
-    assert queue("batch", "new", "b 1", "reports").text == "OK\n"
+    assert queue("batch", "new", "b 1", "reports", "--always").text == "OK\n"
     assert "already exists" in queue("batch", "new", "b 1", "reports").error
     for value in "adds", "fails":
         assert queue("push", "q", value, "--batch", "b 1").status == 0
@@ -75,7 +75,7 @@ def test_work_runs_parts_that_add_parts_and_then_the_final_job(insic, queue, api
         fails) printf 'no \\033[31mluck' >&2; exit 1;;
     esac"""
     assert insic("work", "q", "--burst", "--", "sh", "-c", script).status == 1
-    counts = "state: sealed\nended: true\nopen: 0\nsucceeded: 2\nfailed: 1\nthen: reports\n"
+    counts = "state: sealed\nended: true\nopen: 0\nsucceeded: 2\nfailed: 1\nthen: reports\nalways: true\n"
     assert queue("batch", "get", "b 1").text == counts
     [row] = table(queue("batch", "failures", "b 1"))
     assert (row["VALUE"], row["ERROR"]) == ("fails", "dead: no ?[31mluck")
@@ -97,7 +97,7 @@ def test_a_cancel_is_listed_with_its_failures_in_pages(queue, api):
     assert table(queue("batch", "parts", "b")) == parts
     run = queue("batch", "cancel", "b")
     assert (run.text, run.error) == ("OK\n", "")
-    batches.final_job(api)
+    batches.final_job(api, error="batch: cancelled")
     waiting, ended = table(queue("batch", "list"))
     assert (waiting["STATE"], waiting["ENDED"], waiting["THEN"]) == ("filling", "-", "reports")
     assert (ended["STATE"], ended["FAILED"], ended["ENDED"][-1]) == ("cancelled", "1001", "s")
@@ -106,7 +106,7 @@ def test_a_cancel_is_listed_with_its_failures_in_pages(queue, api):
 
 def test_a_cancel_after_the_end_is_reported(insic, queue, api):
     batches.begin(api, "b", seal_after=0.001)
-    batches.final_job(api)
+    batches.final_job(api, error="batch: abandoned")
     calls = json.dumps([batches.step("cancel", "b")])
     run = queue("batch", "cancel", "b", "--exit-codes")
     assert (run.status, run.text) == (3, "") and "it was not cancelled" in run.error

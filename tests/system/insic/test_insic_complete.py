@@ -109,6 +109,16 @@ def test_a_pop_survives_a_lost_response_and_fails_without_its_ack(insic, ack):
     assert server.asked[1].headers == server.asked[2].headers
 
 
+# ---- moves
+
+
+@pytest.mark.parametrize("leased", [0, 1])
+def test_a_move_fails_while_a_consumer_holds_a_job_that_it_has_missed(insic, leased):
+    answers = answer(length=2), answer(moved=1, more=False), answer(length=0, leased=leased)
+    with FakeServer(*answers) as server:
+        assert insic.at(server, "queue", "move", "old", "new").status == leased
+
+
 # ---- bursts
 
 

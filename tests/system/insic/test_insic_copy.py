@@ -24,7 +24,7 @@ from harness.wait import until
 from harness.waiting_jobs import DAY, begin, pause, record, send, signal, step
 from insic_tool import INSIC
 
-TENANTS = 31
+TENANTS = 32
 STATES = "leased", "ready", "delayed", "blocked"
 
 
@@ -712,3 +712,18 @@ def test_kills_of_insic_and_of_the_leader_lose_and_repeat_no_job(make_cluster, i
             assert len(client.iterate_all("k")) == 1000 and queues(client) == queues(pair.past)
         with closing(cluster.wait_leader().root()) as root:
             assert len({row["scope"] for row in api_keys(root)}) == 1
+
+
+def test_a_default_dead_letter_queue_is_no_setting(pair):
+    """As a setting, it would also take the jobs that expire."""
+    ok(pair.past.queue_new("q", lease=600))
+    push_all(pair.past, "q", [{"value": "fails"}, {"value": "waits"}])
+    ok(
+        pair.past.post(
+            "/queue/nack", {"key": "q", "id": ok(pair.past.pop("q"))["id"], "dead": True}
+        )
+    )
+    for _ in range(2):
+        pair.copy("queue", "q")
+    row = ok(pair.now.get_path("/queue/list", prefix="q"))["data"][0]
+    assert (row["length"], row["dead"], row["dead_is_default"]) == (1, "q~dead", True)

@@ -215,18 +215,6 @@ def test_priorities_and_names_are_pushed_and_listed(queue, api):
     assert "\npriority: 9\n" in queue("items", "q", job.strip()).text
 
 
-def test_topics_are_replaced_kept_and_removed(queue, api):
-    def topics(*flags, lost=0):
-        run = queue("new", "q", *flags)
-        assert (run.status, run.error.count("\n")) == (0, lost)
-        return api.get_path("/queue/list", prefix="q").data[0].get("topics", [])
-
-    assert topics("--topic", "a.*", "--topic=b") == ["a.*", "b"]
-    assert topics("--lease", "1m") == ["a.*", "b"]
-    assert topics("--topic", "c", lost=2) == ["c"]
-    assert topics("--no-topics") == []
-
-
 def test_a_job_is_failed_for_good_or_made_ready(queue, api):
     expect(api.queue_new("q", max_attempts=5, dead="dead"), 200)
     jobs = push(api, "hopeless", "delayed", "leased", "ready")
@@ -417,17 +405,16 @@ def test_a_move_names_the_jobs_that_stay_behind(queue, api):
     assert queue("move", "dead", "q").error == ""
 
 
-def test_foreign_wildcards_and_lost_topics_get_a_warning(queue):
-    def warned_of(*topics):
-        run = queue("new", "q", *[f"--topic={topic}" for topic in topics])
-        assert (run.status, run.text) == (0, "OK\n")
-        return [line.split("'")[-2] for line in run.error.splitlines()]
+def test_topics_are_added_and_removed_by_name(queue, api):
+    def topics(*flags):
+        assert queue("new", "q", *flags).err == b""
+        return sorted(api.get_path("/queue/list", prefix="q").data[0].get("topics", []))
 
-    assert warned_of("orders.new", "c++", "room#1", "users.*") == []
-    assert warned_of("orders.*", "c++", "users.new") == ["room#1", "users.*"]
-    foreign = ["a.>", "a.#", "a/+/b", "a.*.new", "*.new", "a.*,b.*"]
-    assert warned_of("*", *foreign) == foreign
-    assert queue("new", "q", "--no-topics").error == ""
+    assert topics("--topic=a", "--topic=b") == ["a", "b"]
+    assert topics("--lease=1m") == ["a", "b"]
+    assert topics("--topic=c", "--remove-topic=a") == ["b", "c"]
+    assert "BAD_REQUEST" in queue("new", "q", "--topic=orders.>").error
+    assert topics("--no-topics") == []
 
 
 def test_a_consumer_passes_its_job_on_while_the_cache_is_full(insic, make_cluster):
@@ -444,3 +431,11 @@ def test_a_consumer_passes_its_job_on_while_the_cache_is_full(insic, make_cluste
     for line in ("queue push q -", "publish t -", "publish t - --json", "queue new third"):
         assert "STORAGE_FULL" in insic(*root, *line.split(), stdin=large).error
         assert insic(*root, *line.split(), "--follow-up", stdin=large).error == ""
+
+
+def test_a_consumer_stores_its_result_in_a_full_cache(insic, make_cluster):
+    root = ["--config", make_cluster(cache={"maxBytes": "1MiB"}).start().config_path, "--root"]
+    large = b"x" * 600_000
+    assert insic(*root, "cache", "set", "a", "-", stdin=large).status == 0
+    assert "STORAGE_FULL" in insic(*root, "cache", "set", "b", "-", stdin=large).error
+    assert insic(*root, "cache", "set", "b", "-", "--follow-up", stdin=large).status == 0

@@ -101,7 +101,9 @@ def test_no_other_response_acks_or_writes(work, api, route):
         "Fatal error": Answer(200, DONE.body + b"Fatal error"),
         '"n":1?}': Answer(200, b'{"outcome":"done","n":1\0}'),
         '"fail","outcome"': Answer(200, b'{"outcome":"fail","outcome":"done"}'),
-        "no mail\néé": answer(outcome="retry", error="no mail\n" + "é" * 900, do=[WRITE]),
+        "no mail\néé": answer(outcome="retry", error="no mail\n" + "é" * 900),
+        'does not take: {"outcome": "done", "doo"': answer(outcome="done", doo=[WRITE]),
+        'does not take: {"outcome": "retry"': answer(outcome="retry", do=[WRITE]),
         '"do" is not a list': answer(outcome="done", do=WRITE),
         '"delay" is not a number': answer(outcome="postpone", delay="5"),
         "from 0 to 30 days": answer(outcome="postpone", delay=1e30),
@@ -129,7 +131,6 @@ def test_no_other_response_acks_or_writes(work, api, route):
     found = errors(api)
     assert {text: found.get(text) for text in failures if text not in found.get(text, "")} == {}
     assert (run.status, len(route.jobs), api.get("written").status) == (1, len(failures), 404)
-    assert 'ignoring the field "do"' in run.error
 
 
 @pytest.mark.parametrize(
@@ -177,12 +178,11 @@ def test_after_a_timeout_the_job_waits_a_lease(insic, route, flag, response, err
     assert settlements(server) == [{"delay": 90, "error": error}]
 
 
-def test_fail_is_retry_in_a_queue_without_dead(work, api, route):
+def test_fail_needs_no_setting_of_the_queue(work, api, route):
     route.script["v"] = [answer(outcome="fail")]
     fill(api, "v", lease=600)
-    with work():
-        assert await_drained(api)["completed"] == 1
-    assert [job["attempt"] for job in route.jobs] == [1, 2]
+    assert finish(work("--burst")).status == 1
+    assert [letter["attempts"] for letter in api.all_items("q~dead")] == [1]
 
 
 def test_no_error_shows_the_secret(work, api, route):

@@ -31,6 +31,8 @@ def test_a_token_follows_several_topics(shared, api, insic):
 
 def test_a_token_has_a_subject_and_limits(shared, api, insic):
     words = [*server(shared, api.token), "token", "10m", "--subject", "ada"]
+    assert "BAD_REQUEST" in insic(*words).error
+    words.append("--all")
     first, second = (insic(*words, "--limit", "subscribers=1").text.strip() for _ in range(2))
     with Stream(shared, first, "t"), pytest.raises(Refused, match="TOO_MANY"):
         Stream(shared, second, "t")
@@ -64,7 +66,7 @@ def test_a_new_scope_takes_limits(shared, root, insic):
 def test_api_delete_asks_on_a_terminal(shared, tenant, flags, typed, is_deleted):
     screen, device = pty.openpty()
     os.write(screen, typed)
-    words = [*server(shared, tenant.root.token), "api", "delete", tenant.owner.id, *flags]
+    words = [*server(shared, tenant.root.token), "api", "delete", tenant.owner.id, "--data", *flags]
     streams = {"stdin": device, "stdout": device, "stderr": device}
     done = subprocess.run(["setsid", "-wc", INSIC, *words], **streams, timeout=30, check=False)
     os.close(device)

@@ -259,7 +259,7 @@ COMMANDS = {
     "queue remove": "queue remove <key> <job>...",
     "queue purge": "queue purge <key>",
     "queue pause": "queue pause <key> [--for 30s]",
-    "queue batch new": "queue batch new <key> <then> [--seal-after 1h] [--follow-up]",
+    "queue batch new": "queue batch new <key> <then> [--seal-after 1h] [--always] [--follow-up]",
     "queue batch parts": "queue batch parts <key> [--limit 100]",
     "queue batch failures": "queue batch failures <key> [--limit 100]",
     "queue resume": "queue resume <key>",

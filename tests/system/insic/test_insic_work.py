@@ -561,9 +561,9 @@ def test_wrong_usage_pops_nothing(insic, words):
 
 
 def test_a_part_of_a_fan_out_becomes_a_dead_letter_without_running(work, api, insic):
-    fill(api, dead="dead")
+    fill(api)
     expect(api.push("q", "part", headers={"insi-part": "1"}), 200)
     with work("touch ran", "--burst") as running:
         assert "replace them by batches" in running.end().error
-    (letter,) = api.all_items("dead")
+    (letter,) = api.all_items("q~dead")
     assert "let all fan-outs end" in letter["error"] and not (insic.folder / "ran").exists()

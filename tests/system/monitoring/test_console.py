@@ -201,8 +201,9 @@ def test_keys_with_few_rights_see_their_part(console, root, shared):
     console.wait_column("Key", ["public/a"])
     assert console.buttons() == ["New key", "Refresh", "Search"]
     console.visit("queues", key="public/jobs")
-    console.wait_text("This key cannot change the queue")
-    assert console.buttons() == ["Find"]
+    console.click("Pause")
+    console.wait_text("FORBIDDEN", "dialog")
+    console.click("Cancel")
     console.click("Sign out")
 
     assert sign_in_with("subscribe") == ["Events", "Usage"]
@@ -1070,7 +1071,7 @@ def test_an_order_key_leads_to_its_jobs_and_their_consumer(console, api, token):
     assert (queue["max_length"], queue["expire_after"]) == (3, 7 * 86400)
 
 
-def test_an_emptied_field_removes_the_dead_letter_queue(console, api, token):
+def test_the_default_dead_letter_queue_is_an_empty_field(console, api, token):
     expect(api.queue_new("mail", lease=600, max_attempts=3, dead="dead"), 200)
     console.sign_in(token)
     console.visit("queues", key="mail")
@@ -1078,7 +1079,16 @@ def test_an_emptied_field_removes_the_dead_letter_queue(console, api, token):
     console.fill("Dead-letter queue", "")
     console.confirm("Save", "Saved.")
     (queue,) = api.get_path("/queue/list", prefix="mail").data
-    assert not {"dead", "max_attempts"} & set(queue)
+    assert (queue.get("dead"), queue["max_attempts"]) == (None, 3)
+    expect(api.push("mail", "v"), 200)
+    failure = {"key": "mail", "id": api.pop("mail").json["id"], "dead": True}
+    expect(api.post("/queue/nack", failure), 200)
+    console.wait_text("mail~dead", ".tiles")
+    console.click("Settings")
+    console.fill("Max. attempts", "4")
+    console.confirm("Save", "Saved.")
+    queue = api.get_path("/queue/list", prefix="mail").data[0]
+    assert (queue["dead_is_default"], queue["max_attempts"]) == (True, 4)
 
 
 def test_chosen_dead_letters_of_a_key_are_retried_in_order(console, api, token):
@@ -1111,24 +1121,26 @@ def test_a_queue_becomes_a_consumer_group(console, api, token):
     console.wait_row(Queue="mail group orders.*, refunds")
     console.click("mail")
     console.click("Settings")
-    console.fill("Topics", "")
-    console.confirm("Save", "Saved. The queue no longer gets orders.*, refunds.")
-    assert not api.get_path("/queue/list").data[0].get("topics")
+    expect(api.queue_new("mail", topics=["meanwhile"]), 200)
+    console.fill("Topics", "refunds\norders.>")
+    console.click("Save")
+    console.wait_text("BAD_REQUEST", "dialog")
+    console.fill("Topics", "refunds\nusers")
+    console.confirm("Save", "Saved.")
+    (queue,) = api.get_path("/queue/list").data
+    assert sorted(queue["topics"]) == ["meanwhile", "refunds", "users"]
 
 
-def test_foreign_wildcards_and_jobs_that_stay_get_a_warning(console, api, token):
-    expect(api.queue_new("old", topics=["users.*", "orders.>"]), 200)
+def test_a_move_names_the_jobs_that_stay(console, api, token):
+    expect(api.queue_new("old"), 200)
     expect(api.queue_new("new"), 200)
     expect(api.push("old", "now"), 200)
     expect(api.push("old", "tomorrow", delay=86400), 200)
     console.sign_in(token)
     console.visit("queues", key="old")
-    console.wait_text("“orders.>” is taken literally")
     console.click("Move all")
     console.fill("To the queue", "new")
     console.confirm("Move", "Moved 1 job. 1 delayed and 0 leased ones stay")
-    console.visit("events", topic="*.new")
-    console.wait_text("“*.new” is taken literally")
 
 
 def test_a_queue_shows_its_schedules_and_the_arguments_of_tasks(console, api, token):

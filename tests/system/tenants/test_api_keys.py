@@ -120,7 +120,7 @@ def test_whatever_waits_ends_with_its_key(shared, tenant, end, patience):
     ):
         waits = [
             pool.submit(polling.get, "k", after=index, wait=60),
-            pool.submit(popping.pop, "q", wait=60),
+            pool.submit(popping.pop, "q", wait=60, lease=60),
             pool.submit(locking.acquire, "lock", wait=60),
         ]
         for client in (polling, popping, locking):
