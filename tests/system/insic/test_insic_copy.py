@@ -24,7 +24,7 @@ from harness.wait import until
 from harness.waiting_jobs import DAY, begin, pause, record, send, signal, step
 from insic_tool import INSIC
 
-TENANTS = 32
+TENANTS = 33
 STATES = "leased", "ready", "delayed", "blocked"
 
 
@@ -727,3 +727,11 @@ def test_a_default_dead_letter_queue_is_no_setting(pair):
         pair.copy("queue", "q")
     row = ok(pair.now.get_path("/queue/list", prefix="q"))["data"][0]
     assert (row["length"], row["dead"], row["dead_is_default"]) == (1, "q~dead", True)
+
+
+def test_fair_keys_and_their_limits_return(pair):
+    ok(pair.past.queue_new("q", fair_max_leased=2, fair_rate_limit=3, fair_rate_per=60))
+    push_all(pair.past, "q", [{"value": "v", "fair_key": "ada"}])
+    pair.copy("queue", "q")
+    assert queues(pair.now) == queues(pair.past) and queues(pair.now)[0]["fair_max_leased"] == 2
+    assert [job["fair_key"] for job in pair.now.all_items("q")] == ["ada"]
