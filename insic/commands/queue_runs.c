@@ -152,7 +152,8 @@ static const char *runs_find_obstacle(const json_t *run)
 
 static int runs_push(struct client *client, const char *key, const json_t *run)
 {
-    static const char *const members[] = {"value", "encoding", "headers", "priority", "order_key"};
+    static const char *const members[] = {"value",    "encoding",  "headers",
+                                          "priority", "order_key", "fair_key"};
     json_t *body = json_pack("{s:s}", "key", key), *answer = NULL;
     for (size_t i = 0; i < sizeof(members) / sizeof(members[0]); i++)
         if (json_object_get(run, members[i]))

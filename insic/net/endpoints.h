@@ -1,7 +1,7 @@
-/* endpoints.h - reads --endpoint, which takes the URLs of the libraries (docs/reference/clients.md).
+/* endpoints.h - reads --endpoint, which takes the URLs of the libraries
+ * (docs/reference/clients.md).
  *
- * No error quotes a URL, because any part of a wrong one may be the token.
- */
+ * No error quotes a URL, because any part of a wrong one may be the token. */
 #ifndef INSI_INSIC_NET_ENDPOINTS_H
 #define INSI_INSIC_NET_ENDPOINTS_H
 

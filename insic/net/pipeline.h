@@ -1,7 +1,8 @@
 /* pipeline.h - sends many independent calls in one request, and retries those that may pass later.
  *
- * A call may be sent twice, so each write needs a condition, or must be harmless to repeat. --timeout limits the time without
- * progress. The functions return an error like client_call, after reporting it. */
+ * A call may be sent twice, so each write needs a condition, or must be harmless to repeat.
+ * --timeout limits the time without progress. The functions return an error like client_call, after
+ * reporting it. */
 #ifndef INSI_INSIC_NET_PIPELINE_H
 #define INSI_INSIC_NET_PIPELINE_H
 

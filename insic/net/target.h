@@ -51,8 +51,8 @@ void target_refuse_node(const struct config *config, const char *flag, const cha
 /* --key, else the token of a URL, else INSI_API_KEY. nullptr: there is none, or it is blank. */
 const char *target_given_token(const struct options *options, const struct endpoints *endpoints);
 
-/* The root token with --root, else the given one. config is needed for --root alone. Returns E_USAGE
- * after reporting the error. */
+/* The root token with --root, else the given one. config is needed for --root alone. Returns
+ * E_USAGE after reporting the error. */
 int target_token(char out[TARGET_TOKEN_BYTES], const struct options *options,
                  const struct endpoints *endpoints, const struct config *config);
 
