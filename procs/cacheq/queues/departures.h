@@ -12,7 +12,7 @@
 int departures_report(struct cacheq *cacheq, const struct apply_context *context,
                       struct queue_view *queue, const struct queue_job *job,
                       enum departure departure);
-/* For a job that this ack completes, and for one that it lets begin again. The latter stays in its
+/* For a job that this ack ends, and for one that it lets begin again. The latter stays in its
  * queue and its batch, and keeps its order key. */
 int departures_report_acked(struct cacheq *cacheq, const struct apply_context *context,
                             struct queue_view *queue, const struct queue_job *job,

@@ -49,8 +49,10 @@ int restarts_judge(const struct cacheq *cacheq, const struct apply_context *cont
             is_late = walk.count > item->kept_signals;
         }
     }
-    /* A job that has read messages before its restart may have missed a later one by its time. */
-    const bool reads = out->has_read_message || (item->reads_messages != 0 && is_late);
+    /* A job that has read messages before its restart may have missed a later one by its time.
+     * A cancelled run had no reason to read any. */
+    const bool reads =
+        out->has_read_message || (item->reads_messages != 0 && is_late) || ack->removes;
     out->action = ack->restarts                      ? RESTARTS_AGAIN
                   : unread_message.len > 0 && !reads ? RESTARTS_BURY
                   : has_unread && ack->all_read      ? RESTARTS_REFUSE

@@ -1490,6 +1490,8 @@ paths:
                            description: Refuse the ack if a signal is unread.}
                 restart: {<<: *Value, x-since: 2.0.0,
                           description: The job begins again with this value.}
+                remove: {type: boolean, default: false, x-since: 2.0.0,
+                         description: 'The job ends as removed, as after a cancel.'}
                 encoding: {<<: *Encoding, x-since: 2.0.0}
                 result: {<<: *EntryValue, x-since: 2.0.0,
                          description: 'JSON as text for the parent of a child, up to 256 KiB.'}

@@ -124,6 +124,22 @@ def test_a_message_that_comes_just_before_the_ack_restarts_its_job(api):
     expect(api.pop("q"), 404, "QUEUE_EMPTY")
 
 
+@both_ways
+def test_an_ack_that_removes_its_job_loses_no_message(api, send):
+    def remove(lease, **fields):
+        return send(api, "/queue/ack", {"key": "q", "id": lease["id"], "remove": True} | fields)
+
+    expect(api.push("q", "old", order_key="k"), 200)
+    lease = take(api)
+    send_message(api)
+    for wrong in {"restart": "new"}, {"result": "1"}:
+        assert "'remove'" in expect(remove(lease, **wrong), 400).json["message"]
+    expect(remove(lease), 200)
+    assert (lease := take(api))["journal"] == [MESSAGE]
+    expect(remove(lease, taken=[0]), 200)
+    assert [run["outcome"] for run in runs(api, "q")] == ["removed", "restarted"]
+
+
 def test_a_late_message_never_finds_the_state_of_a_job_that_has_ended(api):
     send_message(api)
     for state in "one item", "two items":

@@ -336,9 +336,10 @@ Test(command_bytes, each_later_option_has_its_tag_and_its_level)
          "97ccbd" SCOPE "c4016bc40000009a03c304c305c307c4027b7d08c40166"},
         {13,
          {COMMAND_QUEUE_ACK_OPTIONS, .key = {"k", 1}, .leases = {"an id with 20 bytes.", 20},
-          .taken = {"t", 1}, .all_read = true, .restarts = true, .result = {"r", 1}},
+          .taken = {"t", 1}, .all_read = true, .restarts = true, .result = {"r", 1},
+          .removes = true},
          "96ccbe" SCOPE
-         "c4016bc414616e20696420776974682032302062797465732e009801c4017402c303c305c40172"},
+         "c4016bc414616e20696420776974682032302062797465732e009a01c4017402c303c305c4017206c3"},
     };
     for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++) {
         struct buf bytes;
