@@ -28,8 +28,9 @@ type Gap struct {
 	To   uint64 `json:"to"`
 }
 
-// Decode unmarshals the data into value.
-func (e Event) Decode(value any) error { return json.Unmarshal(e.Data, value) }
+// Decode unmarshals the data into value. In an any, an integer that a float64 would round becomes a
+// [json.Number].
+func (e Event) Decode(value any) error { return unmarshalData(e.Data, value) }
 
 // Bytes returns the bytes or the string that was published. For any other data it returns the JSON.
 func (e Event) Bytes() []byte {

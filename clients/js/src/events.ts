@@ -1,12 +1,16 @@
+import { jsonField } from "./json.js";
 import { tagOf } from "./options.js";
 import { Stream, type StreamOptions } from "./stream.js";
 import type { Transport } from "./net/transport.js";
-import { decode } from "./value.js";
+import { decode, encode, isBytes } from "./value.js";
 
 export interface TopicEvent {
   type: "event";
   topic: string;
-  /** What was published: any JSON value, or a Uint8Array for bytes that are not UTF-8. */
+  /**
+   * What was published: any JSON value, or a Uint8Array for bytes that are not UTF-8. An integer
+   * that a number would round is a bigint.
+   */
   data: unknown;
   /** The place in the cluster's log. The events of a transaction share it. */
   index: number;
@@ -23,6 +27,11 @@ export interface Gap {
   /** The cursor was ahead of the log, as after the cluster was set up again. */
   rewound: boolean;
   cursor: string;
+}
+
+/** The fields of a request that publishes bytes, or anything that JSON can hold. */
+export function eventFields(topic: string, data: unknown): object {
+  return { topic, ...(isBytes(data) ? encode({ data }) : { data: jsonField(data) }) };
 }
 
 type Frame =

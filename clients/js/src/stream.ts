@@ -1,5 +1,6 @@
 // Follows a stream of Server-Sent Events from node to node.
 
+import { fromJson } from "./json.js";
 import { Attempts } from "./net/attempts.js";
 import { AuthenticationFailed, BadResponse, InsiError, Unavailable } from "./errors.js";
 import { Exchange } from "./net/exchange.js";
@@ -148,7 +149,7 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
             }
             if (isOver()) return;
             this.#cursor = cursor;
-            if (data !== undefined) yield parse(JSON.parse(data) as never, cursor);
+            if (data !== undefined) yield parse(fromJson(data) as never, cursor);
           }
         } catch (error) {
           if (this.#isConnected) {

@@ -144,7 +144,6 @@ const cycle: unknown[] = [];
 cycle.push(cycle);
 
 test.each<[string, unknown]>([
-  ["a bigint", { count: 1n }],
   ["NaN", [NaN]],
   ["a Map", { users: new Map([[1, 2]]) }],
   ["an iterator", { mails: ["ada"].values().map(decline) }],

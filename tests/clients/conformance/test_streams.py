@@ -52,7 +52,7 @@ def test_events_arrive_in_order_and_resume_after_a_cursor(db, proxy):
     events = db.start("subscribe", topic="orders.*")
     request = proxy.wait_for_stream()
     assert 1 <= float(request.query["ping"]) <= 5
-    sent = [{"n": [1, 2.5, None]}, TEXT, None]
+    sent = [{"n": [1, 2.5, None, 1970670598291982290, -(10**30), 1e20]}, TEXT, None]
     db("publish", topic="other", data="unseen")
     db("tx", calls=[{"op": "publish", "topic": "orders.new", "data": data} for data in sent])
     db("publish", topic="orders.raw", base64=base64.b64encode(b"\xff\0").decode())

@@ -19,7 +19,9 @@ if (process.env.INSI_TEST_REFUSAL_PATIENCE) {
 
 const traces = process.env.INSI_TEST_TRACING && (await import("./tracing.mjs"));
 
-const write = (message) => process.stdout.write(`${JSON.stringify(message)}\n`);
+const bigIn = (_, value, { source }) => (/^-?\d{17,}$/.test(source) ? BigInt(source) : value);
+const bigOut = (_, value) => (typeof value === "bigint" ? JSON.rawJSON(String(value)) : value);
+const write = (message) => process.stdout.write(`${JSON.stringify(message, bigOut)}\n`);
 const valueIn = (value) =>
   typeof value === "string" ? value : Buffer.from(value.base64, "base64");
 const base64 = (bytes) => ({ base64: Buffer.from(bytes).toString("base64") });
@@ -460,7 +462,7 @@ for await (const piece of process.stdin.setEncoding("utf8")) {
   const lines = piece.split("\n");
   lines[0] = begun + lines[0];
   begun = lines.pop();
-  for (const message of lines.map((line) => JSON.parse(line))) {
+  for (const message of lines.map((line) => JSON.parse(line, bigIn))) {
     if ("answer" in message) answerers.get(message.answer)(message);
     else serve(message);
   }

@@ -1,6 +1,5 @@
 """A call's request, and what the answers to its attempts mean."""
 
-import json
 import os
 from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass, field
@@ -8,6 +7,7 @@ from typing import Any, Protocol
 from urllib.parse import quote
 
 from .. import errors
+from .._json import ENCODER, JsonText
 from .._values import Base64, Json, Value
 from .runtime import Coro, NetworkError, Response
 from .url import BASE_PATH
@@ -30,7 +30,6 @@ _MAY_BE_DUE_TO_CONTEXT = (
     errors.QuotaExceeded,
     errors.StorageFull,
 )
-_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 _QUOTED = [quote(bytes([byte])) for byte in range(256)]  # a table is faster than `quote`
 
 
@@ -39,7 +38,11 @@ def dumps(body: Any) -> bytes:
         others = body.copy()  # never empty: it has `encoding`
         value = others.pop("value").encode()  # the encoder would scan it twice
         return b'%b,"value":"%b"}' % (dumps(others)[:-1], value)
-    return _ENCODER.encode(body).encode()
+    if isinstance(body, dict) and isinstance(body.get("data"), JsonText):
+        others = body.copy()  # never empty: it has `topic`
+        data = others.pop("data").encode()
+        return b'%b,"data":%b}' % (dumps(others)[:-1], data)
+    return ENCODER.encode(body).encode()
 
 
 class Source(Protocol):
@@ -108,11 +111,11 @@ class Request:
 
     def as_item(self) -> bytes:
         """The call in a pipeline. The cluster recognizes a retry by the bytes of its body."""
-        item = f'{{"call":{_ENCODER.encode(self.path)}'
+        item = f'{{"call":{ENCODER.encode(self.path)}'
         if key := self.headers.get("Idempotency-Key"):
-            item += f',"idempotency_key":{_ENCODER.encode(key)}'
+            item += f',"idempotency_key":{ENCODER.encode(key)}'
         if slot := self.headers.get("Idempotency-Slot"):
-            item += f',"slot":{_ENCODER.encode(slot)}'
+            item += f',"slot":{ENCODER.encode(slot)}'
         return b'%b,"body":%b}' % (item.encode(), self.body) if self.body else item.encode() + b"}"
 
 

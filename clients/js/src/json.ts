@@ -1,0 +1,81 @@
+// A program's data as JSON: events, signals, the results of steps, and jobs. All three libraries
+// read the same texts.
+
+import { tagOf } from "./options.js";
+import { isBytes, isIterator, Payload } from "./value.js";
+
+/** TypeScript has no types for the source text of JSON yet. */
+const { parse, rawJSON } = JSON as unknown as {
+  parse: (
+    text: string,
+    reviver: (key: string, value: unknown, context: { source: string }) => unknown,
+  ) => unknown;
+  rawJSON: (text: string) => unknown;
+};
+
+/** JSON would turn values of these types into `{}`. */
+const OPAQUE = ["Map", "Set", "Promise", "ArrayBuffer"];
+
+/** A reviver is eight times slower, so only a text that may have a large number gets one. */
+const LARGE_NUMBER = /\d{16}|\de\+/;
+
+const isUnsafe = (value: unknown): value is number =>
+  typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER;
+
+function refuse(what: string): never {
+  throw new TypeError(`JSON cannot hold ${what}`);
+}
+
+const refuseType = (type: string) => refuse(`this type: ${type}`);
+
+/** The name of an object's type, if JSON drops its content, as with a Response or an Error. */
+function lossyType(value: object): string | undefined {
+  if (tagOf(value) === "Error") return "Error"; // JSON keeps its `code`, but not its message.
+  const type = (value.constructor as { name?: string } | undefined)?.name;
+  if (type === "Object" || Array.isArray(value)) return undefined;
+  return Object.keys(value).length === 0 ? type : undefined;
+}
+
+/**
+ * Unlike JSON.stringify, this throws a TypeError for data that would lose its content, and takes a
+ * bigint. If JSON would empty an object, such as a Response, `replaceLost` may return a substitute.
+ */
+export function toJson(
+  data: unknown,
+  replaceLost: (type: string, value: object) => unknown = refuseType,
+): string {
+  function replace(this: Record<string, unknown>, key: string, value: unknown): unknown {
+    if (typeof value === "bigint") return rawJSON(String(value));
+    if (typeof value === "number" && !Number.isFinite(value)) refuse(String(value));
+    // Readers take mere digits for an exact integer.
+    if (isUnsafe(value)) return rawJSON(value.toExponential());
+    if (value === null && tagOf(this[key]) === "Date") refuse("an invalid Date");
+    if (value === null || typeof value !== "object") return value;
+    if (isBytes(value) || isIterator(value) || OPAQUE.includes(tagOf(value))) {
+      refuseType(tagOf(value));
+    }
+    if (value instanceof Payload && typeof value.value === "string") {
+      return Object.assign({ text: value.value }, value); // JSON leaves getters out.
+    }
+    const type = lossyType(value);
+    return type ? replaceLost(type, value) : value;
+  }
+  const text = JSON.stringify(data, replace) as string | undefined;
+  return text ?? refuseType(tagOf(data));
+}
+
+/** Unlike JSON.parse, this returns a bigint for an integer that a number would round. */
+export function fromJson(text: string): unknown {
+  if (!LARGE_NUMBER.test(text)) return JSON.parse(text);
+  return parse(text, (_, value, { source }) =>
+    isUnsafe(value) && /^-?\d+$/.test(source) ? BigInt(source) : value,
+  );
+}
+
+/** A copy of the data for a field of a request. JSON.stringify writes it as `toJson` would. */
+export function jsonField(data: unknown): unknown {
+  if (typeof data === "string") return data;
+  const text = toJson(data);
+  if (!LARGE_NUMBER.test(text)) return JSON.parse(text);
+  return parse(text, (_, value, { source }) => (isUnsafe(value) ? rawJSON(source) : value));
+}

@@ -1,0 +1,40 @@
+import { expect, test } from "vitest";
+import { fromJson, jsonField, toJson } from "../src/json.js";
+import { Entry } from "../src/value.js";
+
+test.each([
+  new Map([["apple", 2]]),
+  new Set(["new"]),
+  NaN,
+  -Infinity,
+  new Date("next week"),
+  new Uint8Array(1),
+  new Error("declined"),
+  new Response("ok"),
+  Promise.resolve(),
+  [1].values(),
+])("JSON refuses %o, whose content it would lose", (value) => {
+  expect(() => toJson({ nested: [value] })).toThrow(/^JSON cannot hold/);
+});
+
+test.each<[unknown, string, unknown?]>([
+  [2n ** 53n, "9007199254740992"],
+  [-(10n ** 30n), `-1${"0".repeat(30)}`],
+  [7n, "7", 7],
+  [2 ** 53 - 1, "9007199254740991"],
+  [1e20, "1e+20"],
+  [0.1 + 0.2, "0.30000000000000004"],
+  ["1970670598291982290", '"1970670598291982290"'],
+  [
+    { at: new Date(0), note: undefined },
+    '{"at":"1970-01-01T00:00:00.000Z"}',
+    { at: "1970-01-01T00:00:00.000Z" },
+  ],
+])("%o is written as %s, and read back", (value, text, back = value) => {
+  expect([toJson(value), JSON.stringify(jsonField(value))]).toEqual([text, text]);
+  expect(fromJson(text)).toEqual(back);
+});
+
+test("an entry keeps its text", () => {
+  expect(fromJson(toJson(new Entry("values", "k", "ada")))).toMatchObject({ text: "ada" });
+});
