@@ -175,8 +175,11 @@ func TestBrokenUploadStartsAgainOnlyIfItCanSeek(t *testing.T) {
 			io.WriteString(w, `{"index":7}`)
 		}
 	})
-	want(t, must(db.Blobs().Put(t.Context(), "b", bytes.NewReader(content), insi.PutOptions{})), 7)
-	_, err := db.Blobs().Put(t.Context(), "b", bytes.NewBuffer(content), insi.PutOptions{})
+	buffer := bytes.NewBuffer(content)
+	want(t, must(db.Blobs().Put(t.Context(), "b", buffer, insi.PutOptions{})), 7)
+	_, err := db.Blobs().Put(t.Context(), "b", buffer, insi.PutOptions{})
+	wantErr(t, err, insi.ErrBadRequest) // the buffer is at its end
+	_, err = db.Blobs().Put(t.Context(), "b", io.MultiReader(bytes.NewReader(content)), insi.PutOptions{})
 	wantErr(t, err, insi.ErrUnavailable)
 }
 

@@ -1,7 +1,9 @@
 // What only this language has. tests/clients/conformance has what all libraries share.
-import { getEventListeners } from "node:events";
+import { getEventListeners, once } from "node:events";
+import { createReadStream } from "node:fs";
 import type { ServerResponse } from "node:http";
 import { createRequire } from "node:module";
+import { Readable } from "node:stream";
 import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 import { gzipSync } from "node:zlib";
@@ -708,6 +710,54 @@ describe("blobs", () => {
     expect(await db.blobs.stat("broken")).toBeUndefined();
   });
 
+  const textOf = async (db: ReturnType<typeof client>, key: string) =>
+    new Response((await db.blobs.get(key))?.body).text();
+  const letters = () => Readable.from(["a", "b", "c"].map((letter) => Buffer.from(letter)));
+
+  test("bytes and chunks are copied at once", async () => {
+    const [db, buffer] = [client(), Buffer.from("a")];
+    const upload = db.blobs.put("copied", buffer);
+    buffer.fill("b");
+    await upload;
+    expect(await textOf(db, "copied")).toBe("a");
+    async function* chunks() {
+      for (const letter of "abc") yield await Promise.resolve(buffer.fill(letter));
+    }
+    await db.blobs.put("copied", chunks());
+    expect(await textOf(db, "copied")).toBe("abc");
+  });
+
+  test("the listeners of a Node.js stream get what the upload gets", async () => {
+    const [db, stream, seen] = [client(), letters(), [] as Buffer[]];
+    stream.on("data", (chunk: Buffer) => seen.push(chunk));
+    await db.blobs.put("shared", stream);
+    expect([await textOf(db, "shared"), seen.join("")]).toEqual(["abc", "abc"]);
+  });
+
+  test("a stream that has lost bytes to another reader is refused", async () => {
+    const db = client();
+    const [flowed, shared, web] = [letters(), letters(), new Blob(["abc"]).stream()];
+    await once(flowed.resume(), "end");
+    await web.pipeTo(new WritableStream());
+    const uploads = [flowed, shared, web].map((stream) => db.blobs.put("robbed", stream));
+    shared.on("readable", () => void shared.read());
+    await Promise.all(uploads.map((upload) => expect(upload).rejects.toThrow("has read")));
+    expect(await db.blobs.stat("robbed")).toBeUndefined();
+  });
+
+  test("the early error of a Node.js stream is that of the upload", async () => {
+    const upload = client().blobs.put("missing", createReadStream("/no/such/file"));
+    await expect(upload).rejects.toMatchObject({ code: "ENOENT" });
+  });
+
+  test("a download without a length must have the size of the blob", async () => {
+    const endpoints = await serve(({ url = "" }, response) => {
+      const listed = JSON.stringify({ data: [{ key: "b", bytes: 6, index: 7 }] });
+      response.writeHead(200, { etag: '"7"' }).end(url.includes("prefix=") ? listed : "abc");
+    });
+    await expect(textOf(client({ endpoints }), "b")).rejects.toThrow("has cut");
+  });
+
   test("a download that breaks off resumes in the same version", async () => {
     const endpoints = await serve(({ headers, socket }, response) => {
       if (headers.range === "bytes=3-" && headers["if-match"] === '"7"') {
@@ -759,7 +809,7 @@ describe("blobs", () => {
     }
     expect(await read("cut")).toEqual([6, "abcdef"]);
     expect(await read("whole")).toEqual([6, "abcdef"]);
-    expect(await read("old")).toEqual([NaN, "abcdef"]);
+    await expect(read("old")).rejects.toThrow("hidden the size");
     await expect(read("unknown")).rejects.toThrow("compressed");
     await expect(read("part", 12)).rejects.toThrow("compressed");
   });

@@ -61,8 +61,10 @@ test("a blob passes through in both directions", async () => {
     used.push(await bytesInUse());
   }
   const endpoints = await serve((request, response) => {
-    if (request.method === "GET") Readable.from(content(), { objectMode: false }).pipe(response);
-    else request.resume().on("end", () => response.end('{"index":1}'));
+    if (request.method === "GET") {
+      response.setHeader("content-length", piece * pieces);
+      Readable.from(content(), { objectMode: false }).pipe(response);
+    } else request.resume().on("end", () => response.end('{"index":1}'));
   });
   const db = client({ endpoints });
   const before = await bytesInUse();

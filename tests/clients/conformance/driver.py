@@ -21,6 +21,7 @@ GREEN = ["gevent", "eventlet"] if "python" in NAMES else []  # that driver, with
 FORKING = ["python", *GREEN] if GREEN else []
 INSIC = "insic"  # it takes part only in tests with the mark `also_insic`
 PATIENCE = 40  # seconds for whatever must come; only a test that fails waits this long
+REFUSED = ("ValueError", "TypeError", "RangeError", "BadRequest")  # by the library itself
 
 # How the runtimes report races, leaks and errors that nobody has handled.
 ALARMS = re.compile(r"DATA RACE|Exception in thread|never retrieved|was destroyed|\w+Warning:")

@@ -1,6 +1,6 @@
 // The driver of the TypeScript library. ../README.md describes the protocol.
 import { createReadStream, createWriteStream, readFileSync } from "node:fs";
-import { Readable } from "node:stream";
+import { PassThrough, Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 
 import { BadRequest, Conflict, connect, NotFound, StepFailed, Unavailable } from "insi";
@@ -410,8 +410,14 @@ const OPERATIONS = {
   "registration.close": (registration) => registration.close(),
   every: (db, a, id) => db.every(a.name, a.interval, () => ask(id, {}), { signal: signalOf(id) }),
 
+  source(_, { value, skip, stream }, id) {
+    if (!skip && !stream) return keep(id, new Blob([value]), null);
+    const source = new PassThrough().end(value);
+    if (skip) source.read(skip);
+    return keep(id, source, null);
+  },
   "blobs.put": (db, a) =>
-    db.blobs.put(a.key, createReadStream(a.file), {
+    db.blobs.put(a.key, objects.get(a.source) ?? createReadStream(a.file), {
       contentType: a.content_type,
       contentDisposition: a.content_disposition,
       cacheControl: a.cache_control,

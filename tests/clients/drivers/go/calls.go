@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -40,6 +41,14 @@ func (r request) run(on int64, op string) (any, error) {
 	case op == "clock":
 		clockShift.Store(int64(time.Until(time.UnixMilli(r.Now))))
 		return nil, nil
+	case op == "source":
+		var source io.Reader = bytes.NewReader(r.Value)
+		_, err := io.CopyN(io.Discard, source, r.Skip)
+		if r.Stream {
+			source = io.MultiReader(source)
+		}
+		r.keep(source)
+		return nil, err
 	case op == "stop":
 		if stop, ok := stops.Load(on); ok {
 			stop.(context.CancelFunc)()
@@ -677,6 +686,9 @@ func (r request) blobs(blobs insi.Blobs, op string) (any, error) {
 	}
 	switch op {
 	case "put":
+		if r.Source != 0 {
+			return blobs.Put(r.ctx, r.Key, kept[io.Reader](r.Source), insi.PutOptions{})
+		}
 		file, err := os.Open(r.File)
 		if err != nil {
 			return nil, err

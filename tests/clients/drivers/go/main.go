@@ -60,7 +60,8 @@ type arguments struct {
 	Reverse, All, Evict, Events, Blind, Always, Stale bool
 	Values, Exists, Ordered, Exact                    *bool
 	Index                                             *uint64
-	Offset, Length                                    int64
+	Stream                                            bool
+	Offset, Length, Skip, Source                      int64
 	SHA256                                            value
 	Value, Old, Result                                value
 	Timeout, TTL, Lease, Delay, Per, Interval         seconds
