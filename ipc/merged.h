@@ -1,8 +1,9 @@
-/* merged.h - a merged pipeline in the log: many independent writes in one entry.
+/* merged.h - a merged entry of the log: many independent writes of one pipeline.
  *
- * The entry has one part, an EACH, usually in a wrapper. CALLS is a list of N commands, as in a
- * transaction (transaction.h). PLACES has a byte for each: its place in the client's pipeline. Each
- * call succeeds or fails alone, as if it were an entry of its own.
+ * The entry has one part, an EACH. CALLS is a list of N commands, as in a transaction
+ * (transaction.h), each of which may be in a wrapper. PLACES has a byte for each, which its result
+ * repeats. Each call succeeds or fails alone, as if it were an entry of its own. In entries of 1.2.0
+ * and 1.3.0, the EACH is in the wrapper instead.
  *
  * So each call needs an index of its own. The leader appends N - 1 empty entries, the *fillers*,
  * directly before the entry. Call n, counted from 1, gets the entry's index - N + n. No state may

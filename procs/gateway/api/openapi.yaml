@@ -270,6 +270,16 @@ components:
         of this slot, and refuses lower numbers. The name is random, and each write has a higher
         number, up to 2^53.
       schema: {type: string, pattern: '^[A-Za-z0-9]{16,64}:[0-9]{1,16}$'}
+    IdempotencyEnds: &IdempotencyEnds
+      name: Idempotency-Ends
+      in: header
+      x-since: 2.0.0
+      description: >-
+        Up to 16 writes that were given up, as `<path> <name>:<number>` and separated by commas.
+        From this write on, which needs a slot, their delayed copies are refused.
+      schema:
+        type: string
+        pattern: '^/[a-z/]+ [A-Za-z0-9]{16,64}:[0-9]{1,16}(,.+)?$'
     IfMatch: &IfMatch
       name: If-Match
       in: header
@@ -554,10 +564,11 @@ x-templates:
     parameters:
       [*PagePrefix, *RangeFrom, *RangeTo, *RangeReverse, *RangeLimit, *PageAfter, *PageOffset,
        *PageValues, *RangeDetails, *Consistency]
-  - &write {security: [token: [write]], parameters: [*IdempotencyKey, *IdempotencySlot]}
+  - &write {security: [token: [write]],
+            parameters: [*IdempotencyKey, *IdempotencySlot, *IdempotencyEnds]}
   - &write_with_tags
     <<: *write
-    parameters: [*IdempotencyKey, *IdempotencySlot, *IfMatch,
+    parameters: [*IdempotencyKey, *IdempotencySlot, *IdempotencyEnds, *IfMatch,
                  *IfNoneMatch]
   - &admin {security: [token: [root]], parameters: []}
   - &public {security: [], parameters: []}
@@ -2561,17 +2572,12 @@ paths:
   /pipeline:
     post:
       security: [token: []]
-      parameters:
-        - <<: *IdempotencyKey
-          description: Merges the pipeline. Its 1 to 256 writes are then retried together.
-        - *IdempotencySlot
       operationId: callMany
       tags: [transactions]
       summary: Make many calls, each of which succeeds or fails alone
       description: >-
-        Each call needs its own right. The calls are not ordered among themselves. Pops,
-        acquisitions, calls that wait, streams, blobs and admin calls get 400 as their result.
-        In a merged pipeline, a call that was not made may get 409 NOT_MERGED as its result.
+        Each call needs its own right. Acquisitions, calls that wait, pops without a `lease`,
+        streams, blobs and admin calls get 400 as their result.
       requestBody:
         required: true
         content:
@@ -2601,8 +2607,15 @@ paths:
                       idempotency_key: {type: string,
                                         description: The text of the header `Idempotency-Key`.}
                       slot: {type: string, description: The text of the header `Idempotency-Slot`.}
-                      withdrawn: {type: boolean,
-                                  description: 'In a merged pipeline: do not make this call.'}
+                      ends: {type: string, x-since: 2.0.0,
+                             description: The text of the header `Idempotency-Ends`.}
+                ordered:
+                  type: boolean
+                  default: false
+                  x-since: 2.0.0
+                  description: >-
+                    A call gets 409 SKIPPED unless the one before it has succeeded. The calls must
+                    be only pushes, or only publishes, each with a `slot`.
       responses:
         <<: *write_results
         '200':

@@ -16,7 +16,8 @@
 void take_propose(struct request *request, const struct command *wanted);
 
 /* To be called with the successful outcome of a write that gives_back, before its answer is built.
- * The take is given back unless that answer is sent completely. If the client has left
+ * The take is given back unless that answer, or that of its pipeline, is a success and is sent
+ * completely. If the client has left
  * already, it goes back at once, and this returns false. */
 bool take_hand_over(struct request *request, const struct inflight_outcome *outcome);
 

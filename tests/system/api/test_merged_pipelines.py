@@ -1,4 +1,4 @@
-"""A pipeline with an Idempotency-Key, on one node."""
+"""The writes of a pipeline share entries of the log, and no client can tell."""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -7,14 +7,13 @@ import pytest
 
 from harness import metrics, quotas
 from harness.client import expect, results_of
-from harness.idempotency import BUMP, WRITES, calls, first_time, send
-from harness.merged import attempt, call, indexes, merge, sets, withdrawn
+from harness.idempotency import BUMP, NAME, REPLAYED, WRITES, calls, first_time, send
+from harness.merged import attempt, call, indexes, merge, sets, with_slots
 from harness.subscriber import Stream
 from harness.wait import until
 from harness.watcher import WatchStream
 
 ADD = call("/bump", **BUMP)
-NOT_MERGED, UNKNOWN = "NOT_MERGED", "OUTCOME_UNKNOWN"
 
 
 def errors(answers):
@@ -45,13 +44,8 @@ def test_each_write_has_the_result_that_it_has_alone(api, shared_cluster):
         for client in api, alone:
             expect(client.set("number", "5"), 200)
         for number, (path, body) in enumerate(WRITES, 1):
-            [first] = merge(api, [call(path, **body)], number)
-            if path == "/delete/prefix" and "of" in body:  # its path is one of values
-                expect(first, 409, NOT_MERGED)
-                first = api.post(path, body)
-            else:
-                [again] = merge(api, [call(path, **body)], number)
-                assert (again.headers, again.index) == ({"replayed": True}, first.index)
+            first, again = api.pipeline(*with_slots([call(path, **body)], number) * 2)
+            assert (again.headers, again.json) == ({"replayed": True}, first.json)
             assert shown(expect(first, 200)) == shown(alone.post(path, body)), path
 
 
@@ -68,160 +62,157 @@ def test_refusals_of_rights_quotas_and_queues_leave_the_neighbours_alone(shared,
     assert errors(answers) == [None, "QUOTA_EXCEEDED", "QUEUE_NOT_FOUND", None]
 
 
-def test_a_call_that_needs_its_own_entry_is_not_merged(api):
+def test_a_call_that_needs_its_own_entry_gets_it_in_its_place(api):
+    expect(api.queue_new("group", topics=["jobs"]), 200)
     alone = [
         call("/set", key="a", value="1", exists=False),
         call("/transaction", **calls()),
-        call("/set", key="large", value="x" * 600_000),
+        call("/set", key="large", value="x" * 20_000),
+        call("/events", topic="jobs", data=1),
+        call("/queue/new", key="new", topics=["a"]),
     ]
-    assert errors(merge(api, [*alone, *sets("b")])) == [NOT_MERGED] * 3 + [None]
-    assert api.iterate_all() == ["b"]
-
-    expect(api.queue_new("group", topics=["jobs"]), 200)
-    events = [call("/events", topic=topic, data=1) for topic in ("jobs", "news")]
-    assert errors(merge(api, events, 2)) == [NOT_MERGED, None]
-    assert errors(merge(api, [call("/queue/delete", key="group")], 3)) == [NOT_MERGED]
-    assert errors(merge(api, [call("/queue/new", key="new", topics=["a"])], 4)) == [NOT_MERGED]
-    expect(api.queue_length("new"), 404)
-    assert api.queue_length("group").json["length"] == 0
+    made = indexes(merge(api, [one for own in alone for one in (ADD, ADD, own)]))
+    assert made == sorted(set(made))
+    assert (api.get("n").data, api.queue_length("group").json["length"]) == ("11", 1)
 
 
-def test_the_worker_stops_after_it_has_copied_4_mib(api):
+def test_calls_that_copy_or_carry_more_than_an_entry_holds_are_all_made(api):
     expect(api.set("long", "x" * 1_000_000), 200)
-    answers = merge(api, [call("/append", key="long", value="y")] * 7)
-    assert errors(answers) == [None] * 5 + [NOT_MERGED] * 2
-    assert api.get("long").index == answers[4].index
-    assert len(api.get("long").data) == 1_000_005
+    made = indexes(merge(api, [call("/append", key="long", value="y")] * 12))
+    assert (api.get("long").index, len(api.get("long").data)) == (made[-1], 1_000_012)
+    assert len(set(indexes(merge(api, sets(map(str, range(300)), "x" * 10_000), 2)))) == 300
 
 
-@pytest.mark.parametrize(
-    ("writes", "words"),
-    [
-        (sets("a" * 257), "1 to 256"),
-        ([*sets("a"), {"call": "/get?key=a"}], "must be a write"),
-        ([*sets("a"), {"call": "/none"}], "must be a write"),
-        ([*sets("a"), 7], "must be a write"),
-        ([*sets("a"), call("/cache/set", key="a", value="1")], "only one of these"),
-        ([*sets("a"), sets("b")[0] | {"withdrawn": 1}], "'withdrawn' must be"),
-        ([call("/set"), call("/set")], "each call of this pipeline was refused"),
-    ],
-    ids=lambda value: value if isinstance(value, str) else "",
-)
-def test_a_malformed_pipeline_makes_no_call_and_takes_no_slot(api, writes, words):
-    assert words in expect(attempt(api, writes, 2), 400, "BAD_REQUEST").json["message"]
+def test_a_pipeline_with_a_key_of_its_own_names_the_upgrade_step(api):
+    answer = send(api, "/pipeline", {"do": [ADD]}, 1)
+    assert "WithMerging(false)" in expect(answer, 400, "BAD_REQUEST").json["message"]
     assert api.iterate_all() == []
-    assert errors(merge(api, [sets("a")[0] | {"withdrawn": None}], 1)) == [None]
-
-
-def test_a_call_has_no_key_of_its_own_and_only_a_merged_one_can_be_withdrawn(api):
-    odd = [sets("a")[0] | {name: "k"} for name in ("idempotency_key", "withdraw")]
-    assert errors(merge(api, [*odd, *sets("b")])) == ["BAD_REQUEST", "BAD_REQUEST", None]
-    assert errors(api.pipeline(withdrawn(sets("a")[0]))) == ["BAD_REQUEST"]
-    assert api.iterate_all() == ["b"]
 
 
 # ---- several attempts
 
 
-def test_the_first_attempt_decides_which_calls_are_made(api):
-    first = merge(api, [ADD, withdrawn(ADD), ADD, withdrawn(ADD)])
-    assert errors(first) == [None, NOT_MERGED, None, NOT_MERGED]
-    again = merge(api, [ADD, ADD, withdrawn(ADD), withdrawn(ADD)])
-    assert errors(again) == [None, NOT_MERGED, UNKNOWN, NOT_MERGED]
-    assert (again[0].json, again[0].headers) == (first[0].json, {"replayed": True})
-    assert api.get("n").data == "2"
-    expect(attempt(api, [ADD] * 3), 422, "KEY_REUSED")
-    expect(attempt(api, [ADD] * 3 + sets("n")), 422, "KEY_REUSED")
+def test_a_call_is_retried_alone_or_in_other_company(api):
+    keyed = [*with_slots([ADD] * 2), ADD | {"idempotency_key": "k"}]
+    first = api.pipeline(*keyed)
+    again = api.pipeline(*sets("a"), *reversed(keyed))[:0:-1]
+    assert [one.json for one in again] == [one.json for one in first]
+    for one, answer in zip(keyed, first, strict=True):
+        alone = api.post("/bump", BUMP, one["idempotency_key"], one.get("slot"))
+        assert (alone.json, alone.headers[REPLAYED]) == (answer.json, "true")
+    assert errors(merge(api, [call("/bump", key="n", value=2)] * 2)) == ["KEY_REUSED"] * 2
+    assert api.get("n").data == "3"
 
 
-def test_a_key_works_without_a_slot(api):
-    first, again = (results_of(api.post("/pipeline", {"do": [ADD] * 100}, "k")) for _ in range(2))
-    assert [one.json for one in first] == [one.json for one in again]
-    assert api.get("n").data == "100"
-
-
-def test_a_refusal_stands_when_its_cause_has_passed(api):
+def test_a_refusal_for_space_is_not_remembered(api):
     push = [call("/queue/push", key="q", value="1")] * 2
     expect(api.queue_new("q", max_length=1), 200)
     assert errors(merge(api, push)) == [None, "QUOTA_EXCEEDED"]
     expect(api.queue_purge("q"), 200)
-    assert errors(merge(api, push)) == [None, "QUOTA_EXCEEDED"]
+    assert errors(merge(api, push)) == [None, None]
+    assert api.queue_length("q").json["length"] == 1
+
+
+def test_a_write_gets_its_first_result_after_it_has_come_to_concern_a_group(api):
+    writes = [call("/events", topic="jobs", data=1)] * 2 + [call("/queue/delete", key="q")] * 2
+    first = indexes(merge(api, writes))
+    expect(api.queue_new("q", topics=["jobs"]), 200)
+    assert indexes(merge(api, writes)) == first
     assert api.queue_length("q").json["length"] == 0
 
 
-@pytest.mark.parametrize("neighbours", [[], ["news"]], ids=["alone", "with a neighbour"])
-def test_a_publish_gets_its_first_result_after_its_topic_has_got_a_group(api, neighbours):
-    events = [call("/events", topic=topic, data=1) for topic in ("jobs", "jobs", *neighbours)]
-    first = merge(api, [events[0], withdrawn(events[1]), *events[2:]])
-    expect(api.queue_new("group", topics=["jobs"]), 200)
-    again = merge(api, events)
-    assert errors(again) == [None, NOT_MERGED] + [None] * len(neighbours)
-    assert [one.json for one in again] == [one.json for one in first]
-    assert again[0].headers == {"replayed": True}
-    assert errors(merge(api, [withdrawn(events[0]), *events[1:]]))[:2] == [UNKNOWN, NOT_MERGED]
-    assert api.queue_length("group").json["length"] == 0
+# ---- ordered pipelines
 
 
-def test_a_delete_gets_its_first_result_after_its_queue_has_returned_as_a_group(api):
-    deletes = [call("/queue/delete", key="q")]
+def pushes(*values, **fields):
+    return [call("/queue/push", key="q", value=value, **fields) for value in values]
+
+
+def queued(client):
+    return [one["value"][0] for one in client.all_items("q")]
+
+
+@pytest.mark.parametrize(
+    ("second", "error"),
+    [
+        (call("/queue/push", key="none", value="b"), "QUEUE_NOT_FOUND"),
+        (call("/queue/push", key="q"), "BAD_REQUEST"),
+        (pushes("b")[0] | {"slot": "malformed"}, "BAD_REQUEST"),
+        (pushes("b", lock="l", fence=1)[0], "LOCK_LOST"),
+    ],
+)
+def test_an_ordered_call_is_skipped_unless_the_one_before_it_has_succeeded(api, second, error):
     expect(api.queue_new("q"), 200)
-    expect(api.push("q", "job"), 200)
-    [first] = merge(api, deletes)
+    answers = merge(api, [*pushes("a"), second, *pushes("c", "d")], ordered=True)
+    assert errors(answers) == [None, error, "SKIPPED", "SKIPPED"]
+    second = pushes("b" * 20_000)[0] | {"slot": f"{NAME}1:2"}
+    answers = merge(api, [*pushes("a"), second, *pushes("c", "d")], ordered=True)
+    assert [bool(one.headers) for one in answers] == [True, False, False, False]
+    assert queued(api) == list("abcd")
+
+
+def test_the_success_of_another_write_in_that_slot_does_not_count(api):
+    expect(api.queue_new("q"), 200)
+    indexes(merge(api, pushes("x")))
+    assert errors(merge(api, pushes("a", "b"), ordered=True)) == ["KEY_REUSED", "SKIPPED"]
+
+
+def test_ordered_publishes_reach_a_group_between_others(api):
     expect(api.queue_new("q", topics=["jobs"]), 200)
-    [again] = merge(api, deletes)
-    assert expect(again, 200).json == first.json
-    expect(api.queue_length("q"), 200)
+    events = [call("/events", topic=topic, data=1) for topic in ["news", "jobs", "jobs"] * 20]
+    made = indexes(merge(api, events, ordered=True))
+    assert made == sorted(made) and api.queue_length("q").json["length"] == 40
 
 
-def test_a_call_gets_its_first_result_from_a_retry_that_has_no_space_for_it(api):
-    writes = sets("ab", "x" * 300_000)
-    first = merge(api, [withdrawn(writes[0]), writes[1]])
-    again = merge(api, writes)
-    assert errors(first) == errors(again) == [NOT_MERGED, None]
-    assert again[1].index == api.get("b").index == first[1].index
+@pytest.mark.parametrize(
+    "writes",
+    [sets("a"), [*pushes("a"), call("/events")], [pushes("a")[0] | {"slot": None}], [{}]],
+)
+def test_an_ordered_pipeline_has_one_path_and_slots(api, writes):
+    assert "ordered" in expect(attempt(api, writes, ordered=True), 400).json["message"]
 
 
-def test_a_publish_that_was_left_out_stays_so_after_its_group_is_deleted(api):
-    events = [call("/events", topic="jobs", data=1)]
-    expect(api.queue_new("group", topics=["jobs"]), 200)
-    assert errors(merge(api, events)) == [NOT_MERGED]
-    expect(api.post("/queue/delete", {"key": "group"}), 200)
-    assert errors(merge(api, events)) == [NOT_MERGED]
+# ---- Idempotency-Ends
 
 
-def test_withdrawing_all_calls_stops_an_attempt_that_comes_late(tenant):
-    stop = [withdrawn(ADD)] * 2
-    expect(attempt(tenant.key(rights=["read"]), stop), 403)
-    assert errors(merge(tenant.owner, stop)) == [NOT_MERGED] * 2
-    assert errors(merge(tenant.owner, [ADD] * 2)) == [NOT_MERGED] * 2
-    expect(tenant.owner.get("n"), 404)
+def ending(client, one, ends, number=1):
+    return merge(client, [one | {"ends": ends}], number, "f" * 16)[0]
 
 
-def test_each_call_counts_for_the_rate_limit(shared, tenant):
-    """The burst is 3, and the limit refills far more slowly than these attempts use it up."""
-    client, writes = tenant.token(limits={"requests_per_second": 3}), [ADD] * 200
-    first = merge(client, writes)
-    made = [answer.json for answer in first if answer.status == 200]
-    assert 3 <= len(made) < 200
-    assert {answer.status for answer in first} == {200, 429}
+@pytest.mark.parametrize("later", ["/delete", "/transaction"])
+@pytest.mark.parametrize("late", ["/set", "/transaction"])
+def test_a_write_ends_one_that_was_given_up(api, late, later):
+    def body(path, inner, **fields):
+        both = [{"call": inner, "key": "k"} | fields, {"call": "/cache/delete", "key": "other"}]
+        return {"do": both} if path == "/transaction" else {"key": "k"} | fields
 
-    def is_refused_whole():
-        whole = attempt(client, writes)
-        if whole.status == 200:  # some calls have passed the limit, and the others are in doubt
-            for before, now in zip(first, results_of(whole)):
-                allowed = (None, UNKNOWN) if before.status == 200 else (NOT_MERGED, "RATE_LIMITED")
-                assert now.error_type in allowed
-        return whole.status != 200 and expect(whole, 429, "RATE_LIMITED").headers["Retry-After"]
+    others = [f"/append {NAME}:{number}" for number in range(1, 16)]
+    ends = ", ".join([*others, f"{late} {NAME}:7"])
+    expect(ending(api, {"call": later, "body": body(later, "/delete")}, ends), 200)
+    for number in 6, 7:
+        expect(send(api, late, body(late, "/set", value="late"), number), 422, "KEY_REUSED")
+    expect(api.get("k"), 404)
+    first_time(send(api, late, body(late, "/set", value="next"), 8))
 
-    until(is_refused_whole, "the gateway refuses every call")
-    only_first = [ADD] + [withdrawn(ADD)] * 199
 
-    def result():
-        whole = attempt(client, only_first)
-        return whole.status == 200 and results_of(whole)
+def test_a_write_that_was_applied_keeps_its_result_and_a_header_works_too(api):
+    first = send(api, "/bump", BUMP, 1)
+    headers = {"Idempotency-Key": "k", "Idempotency-Slot": f"{NAME}:1"}
+    headers["Idempotency-Ends"] = f"/bump {NAME}:1,/set {NAME}:1"
+    expect(api.call("POST", "/delete", {"key": "n"}, headers=headers), 200)
+    assert send(api, "/bump", BUMP, 1).json == first.json
+    expect(send(api, "/set", {"key": "n", "value": "1"}, 1), 422, "KEY_REUSED")
 
-    assert until(result, "one call passes the limit", pause=0.1)[0].json == made[0]
-    assert tenant.owner.get("n").data == str(len(made))
+
+@pytest.mark.parametrize(
+    "ends",
+    ["", f"{NAME}:1", "/set short:1", f"/get {NAME}:1", f"/none {NAME}:1"]
+    + [",".join([f"/set {NAME}:1"] * 17)],
+)
+def test_malformed_ends_are_refused(api, ends):
+    assert "Idempotency-Ends" in expect(ending(api, ADD, ends), 400).json["message"]
+    assert errors(api.pipeline(ADD | {"ends": f"/set {NAME}:1"})) == ["BAD_REQUEST"]
+    assert api.iterate_all() == []
 
 
 # ---- beside other features
@@ -270,55 +261,22 @@ def test_a_refused_transaction_does_not_take_back_the_pipeline_before_it(shared,
 
 
 @pytest.mark.sanitized
-def test_a_pipeline_without_calls_counts_as_refused_if_it_gets_no_slot(make_cluster):
-    cluster = make_cluster(limits={"maxIdempotencyKeys": 3}).start()
+def test_a_full_table_refuses_only_new_slots_and_metrics_count_each_call(make_cluster):
+    cluster = make_cluster(limits={"maxIdempotencyKeys": 100}).start()
     with closing(cluster.tenant("app")) as api, closing(cluster.nodes[0].root()) as root:
-        statuses = [attempt(api, [withdrawn(ADD)], 1, f"{slot:016}").status for slot in range(5)]
-        counted = metrics.read(root).get("shared_refusals_total", bound="idempotency")
-        assert counted == statuses.count(429) >= 2
+        made = errors(merge(api, [ADD] * 120)).count(None)
+        before = metrics.read(root)
+        for number in range(2, 22):
+            statuses = [one.status for one in results_of(attempt(api, [ADD] * 120, number))]
+            assert 0 < made <= 100 and statuses == [200] * made + [429] * (120 - made)
+        after = metrics.read(root)
+        stopping = merge(api, [ADD | {"ends": f"/set {NAME}:1"}], 22)
+        assert errors(stopping) == ["RATE_LIMITED"]  # a late copy could come when there is space
+        assert api.get("n").data == str(21 * made)
 
+    def growth(name, **labels):
+        return after.get(name, **labels) - before.get(name, **labels)
 
-@pytest.mark.sanitized
-def test_results_have_a_budget_of_their_own_and_metrics_count_each_call(make_cluster):
-    """Cache and queues remember 1.5 MiB of large results, and a quarter of that for pipelines."""
-    cluster = make_cluster(cache={"maxBytes": "24MiB"}).start()
-    pushes = [call("/queue/push", key="q", value="1")] * 256
-    with closing(cluster.tenant("busy")) as busy, closing(cluster.tenant("quiet")) as quiet:
-        for client in busy, quiet:
-            expect(client.queue_new("q"), 200)
-        slots = 0
-        while (whole := attempt(busy, pushes, 1, f"{slots:016}")).status == 200:
-            slots += 1
-            assert slots < 200
-        expect(whole, 429, "RATE_LIMITED")
-        expect(busy.post("/pipeline", {"do": pushes}, "k"), 429, "RATE_LIMITED")
-        assert busy.queue_length("q").json["length"] == 256 * slots
-
-        assert merge(busy, pushes, 1, f"{0:016}")[0].headers == {"replayed": True}
-        assert errors(merge(busy, [withdrawn(pushes[0])])) == [NOT_MERGED]
-        indexes(merge(quiet, pushes))
-        expect(busy.cache_set("page", "x" * 750_000), 200)
-        for number in range(2):  # these two need nearly all of the other budget
-            reads = calls({"call": "/cache/get", "key": "page"})
-            first_time(send(busy, "/transaction", reads, 1, f"{number:016}"))
-
-        node = cluster.nodes[0]
-        with closing(node.root()) as root:
-            counted = metrics.read(root)
-        assert counted.get("http_requests_total", route="/queue/push", status="200") == 256 * (
-            slots + 2
-        )
-        assert counted.get("merged_result_bytes", worker="cacheq") >= 384 << 10
-        assert counted.get("http_requests_total", route="/pipeline", status="429") == 2
-        assert counted.get("shared_refusals_total", bound="idempotency") == 0
-        expect(send(busy, "/transaction", reads, 1, f"{2:016}"), 429, "RATE_LIMITED")
-        with closing(node.root()) as root:
-            assert metrics.read(root).get("shared_refusals_total", bound="idempotency") == 1
-
-        assert node.stop() == 0
-        node.start()
-        with closing(node.client(busy.token)) as again:
-            expect(attempt(again, pushes, 1, f"{slots:016}"), 429, "RATE_LIMITED")
-            for slot in range(3):  # small results replace the large ones
-                merge(again, [withdrawn(pushes[0])], 2, f"{slot:016}")
-            indexes(merge(again, pushes, 1, f"{slots:016}"))
+    assert growth("http_requests_total", route="/bump", status="200") == 20 * made
+    assert growth("idempotency_slots", worker="storage") == 0
+    assert growth("apply_batch_entries_sum", worker="storage") < 20 * 120 / 4

@@ -240,8 +240,8 @@ def test_each_write_has_the_headers_of_its_row(operations):
         taken = set()
         is_of_data = row.kind == "WRITE" and row.right.startswith(("MAY_", "BY_CALL"))
         is_plain = not row.has("KEY_IN_PATH") and not row.has("STREAMS_BODY")
-        if (is_of_data and is_plain) or row.has("HAS_INNER"):
-            taken |= {"Idempotency-Key", "Idempotency-Slot"}
+        if is_of_data and is_plain:
+            taken |= {"Idempotency-Key", "Idempotency-Slot", "Idempotency-Ends"}
         if ".takes_tags" in row.text:
             taken |= {"If-Match", "If-None-Match"}
         if row.has("STREAMS_BODY"):

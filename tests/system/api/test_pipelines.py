@@ -100,7 +100,9 @@ def test_a_late_copy_in_a_slot_is_refused(api):
 @pytest.mark.parametrize(
     ("call", "words"),
     [
-        (write("/queue/pop", {"key": "q"}), "send it alone"),
+        (write("/queue/pop", {"key": "q"}), "needs a 'lease'"),
+        (write("/queue/pop", {"key": "q", "lease": 0}), "needs a 'lease'"),
+        (write("/queue/pop", {"key": "q", "lease": 9, "wait": 1}), "cannot 'wait'"),
         (write("/lock/acquire", {"key": "l"}), "send it alone"),
         (write("/pipeline", {"do": [get_call("a")]}), "send it alone"),
         (write("/blob/delete", {"key": "a"}), "send it alone"),

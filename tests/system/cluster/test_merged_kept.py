@@ -22,7 +22,7 @@ def test_the_results_reach_a_node_through_a_snapshot(make_three):
     assert absent.stop() == 0
     with closing(other.client(token)) as client:
         first = merged.indexes(merged.merge(client, ADDS))
-    assert first == list(range(first[0], first[0] + len(ADDS)))
+    assert len(set(first)) == len(ADDS)
 
     outrun(three, token, absent)
     position = absent.log.size()

@@ -1,14 +1,20 @@
-"""Merged pipelines: writes that share one Idempotency-Key, and one entry of the log."""
+"""Pipelines of small writes, which share entries of the log."""
 
 import random
 
 from .client import expect, results_of
-from .idempotency import NAME, send
+from .idempotency import NAME
 
 # Writes that change nothing, by the beginning of the paths that they can be merged with.
 IDLE = {
-    ("/cache/", "/queue/"): {"call": "/cache/delete", "body": {"key": "never set"}},
-    ("/",): {"call": "/delete", "body": {"key": "never set"}},
+    ("/cache/", "/queue/"): [
+        {"call": "/cache/delete", "body": {"key": "never set"}},
+        {"call": "/queue/push", "body": {"key": "never created", "value": ""}},
+    ],
+    ("/",): [
+        {"call": "/delete", "body": {"key": "never set"}},
+        {"call": "/cas", "body": {"key": "never set", "old_value": "", "new_value": ""}},
+    ],
 }
 
 
@@ -20,18 +26,22 @@ def sets(keys, value="1"):
     return [call("/set", key=key, value=value) for key in keys]
 
 
-def withdrawn(one):
-    return one | {"withdrawn": True}
+def with_slots(calls, number=1, name=NAME):
+    """Gives each call a key, and this number in the slot of its place."""
+    return [
+        {"idempotency_key": f"{name}{place} {number}", "slot": f"{name}{place}:{number}"} | one
+        for place, one in enumerate(calls)
+    ]
 
 
-def attempt(client, calls, number=1, name=NAME):
-    """The answer to the whole pipeline, which has this number in a slot."""
-    return send(client, "/pipeline", {"do": calls}, number, name)
+def attempt(client, calls, number=1, name=NAME, **fields):
+    """The answer to the whole pipeline."""
+    return client.post("/pipeline", {"do": with_slots(calls, number, name)} | fields)
 
 
-def merge(client, calls, number=1, name=NAME):
+def merge(client, calls, number=1, name=NAME, **fields):
     """An Answer for each call."""
-    return results_of(attempt(client, calls, number, name))
+    return results_of(attempt(client, calls, number, name, **fields))
 
 
 def indexes(answers):
@@ -39,18 +49,18 @@ def indexes(answers):
 
 
 def post_among_others(client, path, body, key):
-    """Like client.post, but mostly as a call of a merged pipeline. The key decides on its place
-    and its neighbours, so a repetition is the same pipeline."""
-    chance = random.Random(key)
+    """Like client.post, but mostly as a call of a pipeline. At another node it has other
+    neighbours."""
+    chance = random.Random(f"{key} {client.connection.port}")
     count = chance.choice([0, 1, 2, 5, 20])
-    if key is None or count == 0 or path == "/transaction":
+    if key is None or count == 0 or path == "/queue/pop":
         return client.post(path, body, key)
-    calls = [next(idle for paths, idle in IDLE.items() if path.startswith(paths))] * count
-    place = chance.randrange(count)
-    calls[place] = {"call": path, "body": body}
-    whole = client.post("/pipeline", {"do": calls}, key)
+    idle = next(idle for paths, idle in IDLE.items() if path.startswith(paths))
+    calls, place = chance.choices(idle, k=count), chance.randrange(count)
+    calls[place] = {"call": path, "body": body, "idempotency_key": key}
+    whole = client.post("/pipeline", {"do": calls})
     if whole.status != 200:
         return whole
     answer = results_of(whole)[place]
     answer.headers = whole.headers
-    return client.post(path, body, key) if answer.error_type == "NOT_MERGED" else answer
+    return answer

@@ -193,7 +193,7 @@ class Author(threading.Thread):
 
 class Truth:
     """Some authors. Use it as a context manager: leaving stops them. merges: most of their writes
-    are calls of merged pipelines, which need level 12."""
+    are calls of pipelines."""
 
     def __init__(self, nodes, token, seed, count=4, merges=False):
         self.nodes, self.token, self.seed, self.merges = nodes, token, seed, merges

@@ -208,8 +208,7 @@ class Caller(threading.Thread):
 
 class Workload:
     """count clients at each of the nodes, and one that only reads. Use it as a context manager:
-    leaving stops them. caches: they also use the cache. merges: they also send merged pipelines,
-    which need level 12."""
+    leaving stops them. caches: they also use the cache. merges: they also send pipelines."""
 
     caller, record = Caller, "history.jsonl"
 

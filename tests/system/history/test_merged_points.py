@@ -41,13 +41,12 @@ def past():
 
 
 def check(past, target, place):
-    """The calls keep their indexes, and the slot knows only those that the state has."""
+    """The calls keep their indexes, and the slots know only those that the state has."""
     with closing(target.nodes[0].root()) as root:
         assert root.iterate_all() == KEYS[:place]
         assert [root.get(key).index for key in KEYS[:place]] == past.points[:place]
-        if place > 0:
-            again = [answer.error_type for answer in merged.merge(root, merged.sets(KEYS))]
-            assert again == [None] * place + ["NOT_MERGED"] * (len(KEYS) - place)
+        again = [bool(answer.headers) for answer in merged.merge(root, merged.sets(KEYS))]
+        assert again == [True] * place + [False] * (len(KEYS) - place)  # replayed
 
 
 def cases(*in_gate):

@@ -64,17 +64,15 @@ def test_writes_are_refused_before_the_disk_is_full_and_deleting_keys_makes_room
 
 
 @pytest.mark.extra
-def test_a_merged_pipeline_is_refused_whole_if_any_call_grows(small):
+def test_the_deletes_of_a_pipeline_pass_beside_calls_that_grow(small):
     cluster, _, disk = small
     client = cluster.tenant("tenant")
     expect(client.set("k", "v"), 200)
     disk.fill(NEARLY_FULL_MIB)
     until(lambda: client.set("more", ROW).status == 507, "writes are refused")
     delete, [write] = merged.call("/delete", key="k"), merged.sets(["new"])
-    expect(merged.attempt(client, [delete, write]), 507, "STORAGE_FULL")
-    expect(client.get("k"), 200)
-    answers = merged.merge(client, [delete, merged.withdrawn(write)])
-    assert [answer.status for answer in answers] == [200, 409]
+    answers = merged.merge(client, [delete, write] * 2)
+    assert [answer.status for answer in answers] == [200, 507] * 2
     expect(client.get("k"), 404)
     client.close()
 

@@ -10,8 +10,8 @@ A check names only the fields that it is about, so responses may grow.
 from contextlib import closing
 
 from harness import batches, journals, merged, runs
-from harness.client import expect
-from harness.idempotency import REPLAYED
+from harness.client import expect, results_of
+from harness.idempotency import REPLAYED, send
 from harness.quotas import limit, shown, use
 from harness.subscriber import Subscriber
 from harness.wait import until
@@ -532,13 +532,18 @@ class Merged(Kind):
     def write(self):
         ok(self.api.queue_new("merged"))
         pushes = [merged.call("/queue/push", key="merged", value=value) for value in "xyz"]
-        merged.indexes(merged.merge(self.api, pushes, name="1" * 16))
+        merged.indexes(self.merge(pushes, "1" * 16))
         writes = [
             merged.call("/setnx", key="a", value="refused"),
-            merged.withdrawn(merged.call("/set", key="a", value="withdrawn")),
+            merged.call("/set", key="a", value="withdrawn") | {"withdrawn": True},
             merged.call("/bump", key="bumped", value=0),
         ]
-        return ok(merged.merge(self.api, writes, name="2" * 16)[-1])["index"]
+        return ok(self.merge(writes, "2" * 16)[-1])["index"]
+
+    def merge(self, calls, name):
+        if self.level == 12:  # the pipeline had the slot
+            return results_of(send(self.api, "/pipeline", {"do": calls}, 1, name))
+        return merged.merge(self.api, calls, name=name)
 
     def check(self, index):
         assert self.values("merged") == list("xyz")

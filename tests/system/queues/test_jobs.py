@@ -1,5 +1,7 @@
 """Jobs: items with a lease, delays, and dead letters, as every row of the contract has them."""
 
+import http.client
+import json
 import signal
 import socket
 import time
@@ -8,7 +10,7 @@ from unittest.mock import ANY
 
 import pytest
 
-from harness.client import Client, expect
+from harness.client import BASE, Client, expect
 from harness.maps import wait_for_pops
 from harness.queues import NOTHING_DONE, Popper, lengths
 from harness.steered_jobs import SteeredJobs
@@ -279,6 +281,38 @@ def test_an_item_whose_client_left_before_the_answer_comes_back_at_once(cluster,
     assert sorted((item["value"], item["attempt"]) for item in items) == [("a", 1), ("b", 1), ("c", 1)]
     assert [item.get("error") for item in client.all_items("q", state="leased")] == [None] * 3
     client.close()
+
+
+def test_a_pipeline_acks_a_job_and_pops_the_next(jobs):
+    pop = {"call": "/queue/pop", "body": {"key": "q", "lease": 600}}
+    expect(jobs.queue_new("q", max_leased=1), 200)
+    push_all(jobs, "ab")
+    [first] = jobs.pipeline(pop)
+    ack = {"call": "/queue/ack", "body": {"key": "q", "id": first.json["id"]}}
+    acked, second = jobs.pipeline(ack, pop | {"idempotency_key": "k"})
+    assert acked.index < second.index and second.json["value"] == "b"
+    assert jobs.post("/queue/pop", pop["body"], "k").json["id"] == second.json["id"]
+    assert [one.status for one in jobs.pipeline(*[pop] * 18)] == [404] * 16 + [400] * 2
+
+
+def test_the_jobs_of_a_pipeline_whose_client_has_left_come_back_at_once(node):
+    """The write to the frozen worker holds the response up."""
+    calls = [
+        {"call": "/queue/pop", "body": {"key": "left", "lease": 600}},
+        {"call": "/delete", "body": {"key": "k"}},
+    ]
+    body = json.dumps({"do": calls})
+    with closing(node.root()) as root:
+        expect(root.queue_new("left"), 200)
+        expect(root.push("left", "a"), 200)
+        node.signal_worker("storage", signal.SIGSTOP)
+        try:
+            with closing(http.client.HTTPConnection("127.0.0.1", node.http_port)) as leaving:
+                leaving.request("POST", BASE + "/pipeline", body, {"Authorization": f"Bearer {root.token}"})
+                until(lambda: root.queue_length("left").json["leased"], "the pop has its job")
+        finally:
+            node.signal_worker("storage", signal.SIGCONT)
+        assert expect(root.pop("left", lease=600, wait=30), 200).json["attempt"] == 1
 
 
 # ---- delays and lists

@@ -47,12 +47,11 @@ def test_every_write_of_root_and_of_aliases_is_audited():
 
 
 def test_each_call_of_a_merged_pipeline_has_its_line(node, shop):
-    """A call that is refused or withdrawn has none."""
-    wipes = [merged.call("/delete/prefix", prefix=prefix) for prefix in ("a", "b", "", "c")]
-    wipes[1] = merged.withdrawn(wipes[1])
+    """A call that is refused has none."""
+    wipes = [merged.call("/delete/prefix", prefix=prefix) for prefix in ("a", "", "c")]
     answers, lines = audited(node, lambda: merged.merge(shop.owner, wipes))
     assert [(one["call"], one["outcome"], int(one["index"])) for one in lines] == [
-        ("/delete/prefix", "ok", answers[place].index) for place in (0, 3)
+        ("/delete/prefix", "ok", answers[place].index) for place in (0, 2)
     ]
 
 

@@ -16,7 +16,7 @@ Test(reply, every_error_type_has_the_status_of_the_contract)
         {403, " FORBIDDEN "},
         {404, " NOT_FOUND API_KEY_NOT_FOUND QUEUE_NOT_FOUND QUEUE_EMPTY "},
         {405, " METHOD_NOT_ALLOWED "},
-        {409, " CONFLICT OVERFLOW NOT_A_NUMBER LEASE_LOST LOCK_LOST NOT_MERGED "},
+        {409, " CONFLICT OVERFLOW NOT_A_NUMBER LEASE_LOST LOCK_LOST SKIPPED "},
         {412, " PRECONDITION_FAILED "},
         {413, " PAYLOAD_TOO_LARGE "},
         {416, " RANGE_NOT_SATISFIABLE "},

@@ -22,6 +22,9 @@ static const struct {
     {COMMAND_EACH, 12, "94ccb8" SCOPE "c4020007c40563616c6c73"},
     {COMMAND_IDEMPOTENT_KEY, 4, "9708" SCOPE "c41068617368206f66203136206279746573131404"},
     {COMMAND_IDEMPOTENT_SLOT, 4, "9809" SCOPE "c41068617368206f662031362062797465732a131404"},
+    {COMMAND_IDEMPOTENT_LINKED, 13,
+     "9a17" SCOPE "c41068617368206f662031362062797465732a131404c400c418"
+     "323420627974657320666f72206f6e652077726974652e2e"},
     {COMMAND_SLOTS_EXPIRE, 4, "92cc82" SCOPE},
     {COMMAND_VALUE_SET, 0, "940a" SCOPE "c4016bc40176"},
     {COMMAND_VALUE_DELETE, 0, "930b" SCOPE "c4016b"},
@@ -210,6 +213,7 @@ static struct command sample(enum command_operation operation)
         .body_hash = 19,
         .max_idempotency_keys = 20,
         .slot_number = 42,
+        .ends = slice_text("24 bytes for one write.."),
         .blob_bytes = 21,
         .lifetime_ms = 22,
         .target = slice_text("target"),
