@@ -1,7 +1,8 @@
 """What steps and signals cost.
 
     speed    push, pop and ack of jobs without steps; with --against, in turn with another build
-    steps    log entries and a node's processor time for a step of 2 KB, in a job of 200 steps
+    steps    log entries and a node's processor time for a step of 2 KB, beside a journal that
+             is empty, and one of 4 MB
     waiting  the memory of a job that waits for a signal, among many
     pages    a page of /queue/items, with long journals and with none
 
@@ -54,26 +55,31 @@ def measure_speed(table: Table, options: argparse.Namespace) -> None:
 def measure_steps(table: Table, options: argparse.Namespace) -> None:
     """Each step is a transaction with an idempotency key and a slot, as the libraries send it."""
 
-    def run(lease: dict[str, str], indexes: list[int]) -> None:
-        call = {"call": "/queue/step", "key": QUEUE, "id": lease["id"], "lease": DAY, "renew": True}
-        for number in range(STEPS):
-            body = {"do": [call | {"step": f"step {number}", "value": RESULT}]}
+    def run(leases: list[dict[str, str]], indexes: list[int]) -> None:
+        for lease in leases:
             write = next(writes)
+            call = {"call": "/queue/step", "key": QUEUE, "id": lease["id"], "lease": DAY}
+            body = {"do": [call | {"step": f"step {write}", "value": RESULT, "renew": True}]}
             answer = queue.client.post("/transaction", body, f"write-{write}", f"{SLOT}:{write}")
             indexes.append(expect(answer, 200).index)
 
-    times, entries, writes = [], [], itertools.count(1)
+    empty, long, entries, writes = [], [], [], itertools.count(1)
     with serving() as cluster:
         queue = Queue(cluster, lease=DAY)
-        queue.fill(options.turns)
         for _ in range(options.turns):
-            lease, indexes = expect(queue.client.pop(QUEUE), 200).json, []
-            times.append(cpu_us(queue, partial(run, lease, indexes)) / STEPS / 1000)
-            entries.append((indexes[-1] - indexes[0]) / (STEPS - 1))
-            expect(queue.client.ack(QUEUE, lease["id"]), 200)
+            queue.fill(STEPS + 1)
+            old, *fresh = expect(queue.client.pop(QUEUE, count=STEPS + 1), 200).json["items"]
+            run([old] * (4_000_000 // len(RESULT)), [])
+            for leases, times in (fresh, empty), ([old] * STEPS, long):
+                indexes: list[int] = []
+                times.append(cpu_us(queue, partial(run, leases, indexes)) / STEPS / 1000)
+                entries.append((indexes[-1] - indexes[0]) / (STEPS - 1))
+            queue.purge()
     table.add("log entries for a step", statistics.median(entries), "", target="1")
-    what = f"processor time of a step of 2 KB, in a job of {STEPS} steps"
-    table.add(what, statistics.median(times), "ms", target="<= 0.8 ms")
+    what = "processor time of a step of 2 KB, beside an empty journal"
+    table.add(what, statistics.median(empty), "ms", target="<= 0.8 ms")
+    ratios = [one / other for one, other in zip(long, empty, strict=True)]
+    table.add("beside 4 MB, relative to that", statistics.median(ratios), "", target="<= 2")
 
 
 def measure_waiting(table: Table, options: argparse.Namespace) -> None:
