@@ -48,6 +48,11 @@ bool admission_knows_token(struct request *request)
 {
     if (!admission_needs_token(request))
         return true;
+    if (request->outer != nullptr && request->outer->is_trusted &&
+        request->read.mode == READ_STALE) {
+        request->who = request->outer->who;
+        return true;
+    }
     if (!auth_is_root(&request->shared->auth, request->token_hash))
         return false;
     auth_root(&request->shared->auth, &request->who);

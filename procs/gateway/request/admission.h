@@ -11,8 +11,8 @@
 /* Takes the hash of the token out of the request, if its call needs one. */
 bool admission_take_token(struct request *request);
 
-/* Whether the request can do without a lookup in the map: it needs no token, or has root's. Sets
- * request->who for root. Builds no refusal. */
+/* Whether the request can do without a lookup in the map: it needs no token, has root's, or can
+ * rely on the lookup of its pipeline. Then it sets request->who. Builds no refusal. */
 bool admission_knows_token(struct request *request);
 
 /* request->who is valid. Checks the right, counts the request once for the rate limits, and sets
