@@ -7,21 +7,19 @@ import re
 from fake_server import Answer
 from harness.client import BASE
 
-HEADERS = {"idempotency_key": "idempotency-key", "slot": "idempotency-slot"}
+HEADERS = {"idempotency_key": "idempotency-key", "slot": "idempotency-slot", "ends": "idempotency-ends"}
 BODY = re.compile(r'"body"\s*:\s*')
 
 
 def calls_of(pipeline):
     """The requests that the calls would be alone. A body keeps its bytes, which the node hashes."""
     text, end, calls = pipeline.body.decode(), 0, []
-    for place, item in enumerate(pipeline.json["do"]):
+    for item in pipeline.json["do"]:
         begin = end
         if "body" in item:
             begin = BODY.search(text, end).end()
             end = json.JSONDecoder().raw_decode(text, begin)[1]
         own = {header: item[field] for field, header in HEADERS.items() if field in item}
-        if pipeline.key:  # it is merged, and tests tell calls apart by their keys
-            own = {"idempotency-key": f"{pipeline.key}/{place}"}
         call = dataclasses.replace(
             pipeline,
             method="POST" if "body" in item else "GET",
@@ -29,7 +27,6 @@ def calls_of(pipeline):
             headers=pipeline.headers | own,
             body=text[begin:end].encode(),
             is_alone=False,
-            is_withdrawn=item.get("withdrawn", False),
         )
         calls.append(call)
     return calls
@@ -40,15 +37,14 @@ def with_calls(pipeline, calls):
     items = []
     for call in calls:
         item = {"call": call.target.removeprefix(BASE)}
-        if pipeline.key:
-            item["withdrawn"] = call.is_withdrawn
-        else:
-            item |= {
-                field: call.headers[name] for field, name in HEADERS.items() if name in call.headers
-            }
+        item |= {
+            field: call.headers[name] for field, name in HEADERS.items() if name in call.headers
+        }
         body = b',"body":' + call.body if call.body else b""
         items.append(json.dumps(item).encode()[:-1] + body + b"}")
-    return dataclasses.replace(pipeline, body=b'{"do":[%s]}' % b",".join(items), calls=calls)
+    order = b'"ordered":true,' if pipeline.is_ordered else b""
+    body = b'{%s"do":[%s]}' % (order, b",".join(items))
+    return dataclasses.replace(pipeline, body=body, calls=calls)
 
 
 def answers_of(answer):

@@ -27,7 +27,7 @@ AT_A_TIME = 12  # rounds mostly wait for a backoff
 LEASE = 2  # a job whose nack is lost returns only after it
 # A run continues until it has met each of these a few times.
 WANTED = {"swallowed", "late", "repeated", "success behind a page", "success behind a refusal"}
-WANTED_OF = {"go": {"merged pipeline"}, "js": {"shared transaction"}}
+WANTED_OF = {"js": {"shared transaction"}}
 KEEPS_ORDER = ("asyncio", "js")
 # Two of these run at a time. Ten would leave two cores no time to renew a lease.
 MORE_DRAWS = [
@@ -68,14 +68,6 @@ class Round:
 
     def warm_up(self):
         self.db("set", key="warm", value="1")
-
-    def warm_up_merging(self):
-        def merges():
-            for call in self.driver.start_burst([(self.db, "delete", {"key": "warm"})] * 32):
-                call.result()
-            return any(pipeline.is_merged for pipeline in self.proxy.pipelines)
-
-        until(merges, "calls are merged", PATIENCE, 0)
 
     def new_marks(self, count=1):
         return [f"{self.name}.{next(self.numbers)}" for _ in range(count)]
@@ -132,8 +124,6 @@ class Round:
 
     def concurrent(self):
         ops = self.draw_ops()
-        if self.driver.name == "go":
-            self.warm_up_merging()
         self.meddler.begin()
         for _ in range(2):
             count = self.dice.randint(2, 4 if self.driver.name == INSIC else 24)
@@ -251,7 +241,6 @@ def test_no_write_is_applied_twice(get_driver, name, three, token, api, draw):
             rounds.append((scene, played))
             met.update(played.meddler.met)
             for request in played.meddler.victims:
-                met["merged pipeline"] += request.is_merged and not request.is_bare
                 met["shared transaction"] += scene == "ordered" and is_shared_transaction(request)
         return all(met[fault] >= 3 for fault in wanted)
 

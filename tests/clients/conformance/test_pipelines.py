@@ -1,8 +1,6 @@
-"""Calls that pile up are batched, and each still succeeds or fails alone. Merging is off here;
-clients/go/merge_test.go has its tests."""
+"""Calls that pile up are batched, and each still succeeds or fails alone."""
 
 import asyncio
-import functools
 import json
 import threading
 import time
@@ -49,11 +47,6 @@ class Jam:
     def results(self, calls):
         self.is_over.set()
         return [call.result() for call in calls]
-
-
-@pytest.fixture
-def connect(connect, name):
-    return functools.partial(connect, merging=False) if name == "go" else connect
 
 
 def adding(db):
@@ -161,6 +154,15 @@ def test_a_pipeline_that_is_applied_but_never_answered_has_unknown_outcomes(conn
     until(lambda: all(call.ended.is_set() for call in calls), "all calls give up", PATIENCE)
     for key in until(lambda: reading.values(api), "the pipeline is applied", PATIENCE):
         calls[int(key)].error("OutcomeUnknown")
+
+
+@pytest.mark.parametrize("name", sorted({"go"} & set(NAMES)))
+def test_without_merging_each_write_is_a_request(connect, api, proxy):
+    jam, add = Jam(proxy), adding(connect(merging=False))
+    calls = [add(number) for number in range(BURST)]
+    proxy.wait_for(is_add, BURST)
+    expect_each_once(api, jam.results(calls))
+    assert not proxy.pipelines
 
 
 def test_a_refusal_concerns_only_its_own_call(db, api, proxy):

@@ -26,7 +26,7 @@ func main() {
 	if len(os.Args) < 3 {
 		log.Fatal("usage: bench get|set|bare-get|bare-set COUNT N, bench work COUNT N [MS...], " +
 			"bench holds COUNT N ORDERED, " +
-			"bench soak SECONDS N, bench crowd COUNT N, bench deadlines SECONDS N MS, or bench blob BYTES")
+			"bench soak SECONDS N, bench deadlines SECONDS N MS, or bench blob BYTES")
 	}
 	count, parallel := must(strconv.ParseInt(os.Args[2], 10, 64)), 1
 	if len(os.Args) > 3 {
@@ -70,9 +70,6 @@ func main() {
 		transfer(ctx, db, count)
 	case mode == "soak":
 		fmt.Printf("{\"rounds\":%d}\n", soak(ctx, db, time.Duration(count)*time.Second, parallel))
-		return
-	case mode == "crowd":
-		fmt.Printf("%s\n", must(json.Marshal(crowd(ctx, db, count, parallel))))
 		return
 	case mode == "deadlines" && len(os.Args) > 4:
 		deadline := must(time.ParseDuration(os.Args[4] + "ms"))
@@ -169,22 +166,6 @@ func soak(ctx context.Context, db *insi.Client, length time.Duration, parallel i
 		}
 	})
 	return rounds.Load()
-}
-
-// crowd returns the index of each key that it has set.
-func crowd(ctx context.Context, db *insi.Client, count int64, parallel int) map[string]uint64 {
-	var mu sync.Mutex
-	var begun atomic.Int64
-	indexes, jobs := map[string]uint64{}, db.Queue("crowd")
-	repeat(count, parallel, func() {
-		key := fmt.Sprint("crowd/", begun.Add(1))
-		index := must(db.Set(ctx, key, nil))
-		must(jobs.Push(ctx, nil))
-		mu.Lock()
-		defer mu.Unlock()
-		indexes[key] = index
-	})
-	return indexes
 }
 
 type outcomes struct {
