@@ -97,14 +97,14 @@ class OwnTests(SimpleTestCase):
         Cache("", {"OPTIONS": {"max_ttl": 2 * 86400}}).set("own", "v", 1000 * 86400)
         self.assertEqual(days("weeks", "years", "own"), [14, 400, 2])
 
-    def test_without_a_timeout_only_an_evictable_entry_lasts_long(self):
+    def test_without_a_timeout_an_entry_lasts_for_the_servers_limit(self):
         cache.set("set", 1, None)
         cache.decr("set", 2)  # the server cannot compute this
         cache.add("added", "v", None)
         cache.lock("lock").acquire()
-        self.assertEqual(days("set", "added", "lock"), [400, 1, 1])
-        self.assertTrue(cache.touch("set", None) and cache.touch("lock", None))
-        self.assertEqual(days("set", "lock"), [400, 1])
+        cache.set("touched", 1, 60)
+        self.assertTrue(cache.touch("touched", None))
+        self.assertEqual(days("set", "added", "lock", "touched"), [400] * 4)
 
     def test_keys_that_the_server_refuses_stay_distinct(self):
         values = {"x" * 500 + "a": 1, "x" * 500 + "b": 2, "nul\0": 3}
@@ -135,23 +135,16 @@ class OwnTests(SimpleTestCase):
         self.assertEqual(cache.get_many("abc"), {"a": 1, "b": 1, "c": 1})
         self.assertEqual(days("c"), [0])
 
-    def test_get_many_works_with_a_node_that_lacks_the_call(self):
-        cache.set("k", "v")
-        with mock.patch.object(insi.Cache, "get_many", side_effect=insi.NoSuchCall) as get_many:
-            self.assertEqual(cache.get_many(["missing", "k"]), {"k": "v"})
-        get_many.assert_called_once()
-
-    def test_the_limit_of_an_older_node_is_guessed_and_tried_again(self):
+    def test_the_servers_limit_is_remembered_for_a_while(self):
         def write(ttl):
-            tried.append(ttl / 3600)
-            if ttl > 10 * 3600:
-                raise insi.TtlTooLong
+            tried.append(round(ttl / 86400))
+            self.db.cache.touch("missing", ttl)
 
         cluster, tried = Cluster(("http://127.0.0.1",), token="unused"), []
-        for age in (1000, 1000, -1):
-            with mock.patch("insi._adapters.common._REFUSAL_AGE", age):
-                cluster.with_ttl(100 * 3600, write)
-        self.assertEqual(tried, [100, 24, 12, 6, 6, 100, 24, 12, 6])
+        for age in (-1, 1000, 1000):
+            with mock.patch("insi._adapters.common._LIMIT_AGE", age), self.assertNoLogs("insi"):
+                cluster.with_ttl(3650 * 86400, write)
+        self.assertEqual(tried, [3650, 400, 3650, 400, 400])
 
     def test_a_value_that_cannot_be_stored_leaves_no_old_one(self):
         with self.assertLogs("insi", "WARNING"):
@@ -161,15 +154,16 @@ class OwnTests(SimpleTestCase):
                 self.assertEqual(cache.set_many({"b": bytes(size), "c": "new"}), ["b"])
                 self.assertEqual(cache.get_many("abc"), {"c": "new"})
                 self.assertEqual(len(cache.get_or_set("a", bytes(size))), size)
-            with mock.patch.object(insi.Cache, "set", side_effect=insi.StorageFull):
+            with mock.patch("insi._adapters.object_cache.set_entry", side_effect=insi.StorageFull):
                 cache.set("c", "newer")
         self.assertIsNone(cache.get("c"))
 
     def test_set_marks_entries_for_eviction_except_sessions(self):
         def marks(write):
-            with mock.patch("insi._net.session.Session.supports", return_value=False) as supports:
-                write()
-            return supports.called
+            self.db.cache.delete_prefix("django:")
+            write()
+            (entry,) = self.db.cache.list("django:")
+            return self.db.call(f"/cache/get?key={entry.key}").get("evict")
 
         self.assertTrue(marks(lambda: cache.set("k", "v")))
         self.assertTrue(marks(lambda: cache.set_many({"k": "v"})))

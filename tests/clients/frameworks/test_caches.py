@@ -332,6 +332,14 @@ def test_a_full_cache_keeps_its_locks_and_refuses_new_ones(small_db):
             cache.lock("new").acquire()
 
 
+def test_add_raises_in_a_full_cache_where_false_would_mean_taken(small_db):
+    overfill(small_db)
+    for cache in insi.django.Cache("", {}), flask_cache():
+        with pytest.raises(insi.StorageFull):
+            cache.add("lock", 1)
+    assert not insi.django.Cache("", {"OPTIONS": {"ignore_exceptions": True}}).add("lock", 1)
+
+
 def test_a_short_timeout_and_the_circuit_breaker_leave_a_frozen_leader(leader, request):
     insi.django.Cache("", {}).set_many({"deleted": 1, "kept": 1})
     cache = insi.django.Cache("", {"OPTIONS": {"ignore_exceptions": True, "timeout": 0.5}})
@@ -381,17 +389,33 @@ def test_the_settings_of_flask_may_have_any_keys(db):
 @pytest.mark.parametrize(
     ("warning", "make"),
     [
-        ("CACHE_REDIS_DB .*insi://host/N", lambda: flask_cache(CACHE_REDIS_DB=2)),
-        ("CACHE_REDIS_URL .*insi://host/N", lambda: flask_cache(CACHE_REDIS_URL="redis:///2")),
+        ("CACHE_REDIS_DB", lambda: flask_cache(CACHE_REDIS_DB=2, CACHE_INSI_URL="insi:///2")),
+        ("CACHE_REDIS_URL", lambda: flask_cache(CACHE_REDIS_URL="redis://host/0")),
         ("CACHE_REDIS_PORT", lambda: flask_cache(CACHE_REDIS_PORT=1)),
-        ("db .*insi://host/N", lambda: insi.django.Cache("", {"OPTIONS": {"db": 2}})),
+        ("db", lambda: insi.django.Cache("", {"OPTIONS": {"db": "0"}})),
         ("max_entries", lambda: insi.django.Cache("", {"OPTIONS": {"MAX_ENTRIES": 2}})),
-        ("db .*insi://host/N", lambda: ChannelLayer([{"address": "insi://", "db": 2}])),
+        ("db", lambda: ChannelLayer([{"address": "insi:///2", "db": 2}])),
         ("ignore_exceptions", lambda: ChannelLayer(ignore_exceptions=True)),
     ],
 )
 def test_no_option_is_dropped_in_silence(db, warning, make):
     with pytest.warns(UserWarning, match=warning):
+        make()
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda: flask_cache(CACHE_REDIS_DB=10),
+        lambda: flask_cache(CACHE_REDIS_URL="redis://host/2"),
+        lambda: InsiCache(db=2),
+        lambda: insi.django.Cache("insi:///0", {"OPTIONS": {"DB": "2"}}),
+        lambda: ChannelLayer([{"address": "insi://", "db": 2}]),
+        lambda: ChannelLayer([("127.0.0.1", 1, 2)]),
+    ],
+)
+def test_a_database_that_the_url_lacks_is_refused(db, make):
+    with pytest.raises(ValueError, match="to keep sites apart"):
         make()
 
 
@@ -420,7 +444,7 @@ def test_a_function_is_memoized(db):
 
 
 def test_flask_counts_atomically_and_reports_what_does_not_fit(db):
-    cache = InsiCache()
+    cache = flask_cache().cache
     with ThreadPoolExecutor(4) as threads:
         assert sorted(threads.map(cache.inc, "n" * 20)) == list(range(1, 21))
     assert not cache.set("n", bytes(5 << 20)) and not cache.has("n")

@@ -21,6 +21,15 @@ while not result.is_finished:
     result.refresh()
 print(result.return_value)
 """
+LOGIN = """
+from flask import session
+
+app.get("/user")(lambda: session.pop("user"))
+browser = app.test_client()
+with browser.session_transaction() as new:
+    new["user"] = "ada"
+print(browser.get("/user").text)
+"""
 
 
 @pytest.fixture
@@ -41,7 +50,8 @@ def test_django(shell: Shell, tmp_path: Path) -> None:
 
 
 def test_flask(shell: Shell) -> None:
-    (site,) = scripts("guide/flask.md", "python")
+    site, sessions = scripts("guide/flask.md", "python")
     visit = shlex.quote(site + "print(app.test_client().get('/report').text)")
     assert shell.run(f"{PYTHON} -c {visit}") == "computing\n42 orders\n"
     assert shell.run(f"{PYTHON} -c {visit}") == "42 orders\n"
+    assert shell.run(f"{PYTHON} -c {shlex.quote(site + sessions + LOGIN)}") == "ada\n"

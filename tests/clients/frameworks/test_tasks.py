@@ -182,6 +182,13 @@ def test_a_worker_starts_and_enqueues_in_a_full_cache(small_db, start_worker):
     assert reaches(jobs.count.get_result(reaches(result).return_value)).return_value == 1
 
 
+def test_a_result_survives_a_full_cache(small_db, start_worker):
+    start_worker()
+    result = reaches(jobs.repeat.enqueue("x", 20_000))
+    overfill(small_db)
+    assert jobs.repeat.get_result(result.id).return_value == "x" * 20_000
+
+
 def test_each_task_runs_once_through_a_failover_and_a_stop(leader, start_worker):
     worker = start_worker("--concurrency=3")
     with insi.connect() as db, db.lock("gate"):

@@ -86,6 +86,15 @@ def succeed_at_last(task):
     return task.request.retries
 
 
+@shared_task(name="retry_when_told", bind=True)
+def retry_when_told(task, fifo):
+    if not task.request.retries:
+        task.update_state(state="WAITING")
+        block(fifo)
+        raise task.retry(countdown=0.05)
+    return database().counter("second tries").add(1)
+
+
 @shared_task(name="die_once", bind=True, acks_late=True, reject_on_worker_lost=True)
 def die_once(task):
     if not task.request.delivery_info["redelivered"]:

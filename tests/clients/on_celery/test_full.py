@@ -13,7 +13,7 @@ from kombu.exceptions import OperationalError
 from harness.wait import until
 
 from .conftest import PATIENCE
-from .tasks import branch, grow, large, note
+from .tasks import add, branch, grow, large, note, total
 
 PADDING = "x" * 100_000
 
@@ -66,13 +66,35 @@ def test_a_backlog_drains_while_its_producer_continues(make_cluster, connect, ma
     assert "Traceback" not in worker.log.read_text()
 
 
+def test_a_full_cache_takes_results_and_revocations(make_cluster, connect, make_app):
+    cluster = make_cluster(cache={"maxBytes": "1MiB"}).start()
+    db, app = connect(cluster.create_key("full"), *cluster.nodes), make_app()
+    results = [large.delay(5000), chord([add.s(1, 2)], total.s()).delay()]
+    revoked = note.apply_async(["revoked"], countdown=0.1)
+    db.queue("backlog").push("x" * 1_100_000, follow_up=True)
+    with pytest.raises(OperationalError):
+        large.apply_async([1], retry=False)
+    revoked.revoke()
+    app.start_worker()
+    assert [result.get(PATIENCE) for result in results] == ["x" * 5000, 3]
+    until(lambda: revoked.state == "REVOKED", "the task is discarded", PATIENCE)
+
+
+def test_a_revocation_that_does_not_fit_reaches_the_running_workers(set_quota, make_app):
+    set_quota(1, "cache_bytes")
+    with insi.connect() as db, db.subscribe("celery-fanout/*") as commands:
+        with pytest.raises(insi.celery.StillFull, match="only running workers"):
+            make_app().control.revoke("id")
+        assert "revoke" in commands.next(PATIENCE).data
+
+
 @pytest.fixture
 def set_quota(make_cluster, connect):
     cluster = make_cluster().start()
     root = connect(cluster.settings.root_token(), *cluster.nodes)
     key = root.admin.create_key("quota")
     connect(key.key, *cluster.nodes)
-    return lambda size: root.call("/admin/limits", {"scope": key.id, "queue_bytes": size})
+    return lambda size, of="queue_bytes": root.call("/admin/limits", {"scope": key.id, of: size})
 
 
 def test_a_worker_waits_for_space(set_quota, make_app):

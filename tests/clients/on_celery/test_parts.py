@@ -22,10 +22,9 @@ from celery import chord, group
 from celery.app.task import Context
 from celery.exceptions import ChordError
 from conformance import proxy as faults
-from insi._net.request import read_request
-from insi._net.session import Session
 from insi.celery import _sources
 from insi.celery._fragments import Reassembler, publish_any_size
+from kombu.common import Broadcast
 from kombu.exceptions import ChannelError, OperationalError
 
 from fake_server import Answer, refusal
@@ -116,7 +115,7 @@ def test_a_failed_part_fails_its_chord_and_a_success_stays(db, make_app):
 
 @pytest.mark.parametrize(
     ("expires", "evict", "ttl"),
-    [(7 * 86400, False, 7 * 86400), (None, True, 400 * 86400), (None, False, 86400)],
+    [(7 * 86400, False, 7 * 86400), (None, True, 400 * 86400), (None, False, 400 * 86400)],
 )
 def test_results_expire(db, make_app, expires, evict, ttl):
     app = make_app(result_expires=expires, result_backend_transport_options={"evict": evict})
@@ -162,26 +161,6 @@ def test_get_watches_only_a_result_that_has_a_state(db, make_app, states, watche
     assert (found["id"]["result"], watch.call_count) == (7, watches)
 
 
-def test_get_watches_if_an_older_node_ignores_wait(db, make_app):
-    app, watch, polls = make_app(), db.watch, []
-
-    def without_wait(path, query):
-        polls.append(query.pop("wait"))
-        return read_request(path, query)
-
-    def watch_and_finish(*arguments, **options):
-        stream = watch(*arguments, **options)
-        app.backend.mark_as_done("id", 7)
-        return stream
-
-    with (
-        mock.patch("insi._jobs.results.read_request", without_wait),
-        mock.patch.object(insi.Client, "watch", side_effect=watch_and_finish),
-    ):
-        assert app.AsyncResult("id").get(timeout=60, interval=60) == 7
-    assert len(polls) == 1
-
-
 def test_an_expired_result_is_pending(db, make_app):
     app = make_app(result_expires=1)
     app.backend.mark_as_done("id", 1)
@@ -212,14 +191,16 @@ def test_a_queue_is_purged_and_deleted_as_kombu_asks(db, make_app):
     assert not list(db.queues())
 
 
-def test_old_results_give_way_to_tasks_in_a_full_cache(make_cluster, connect, make_app):
+def test_only_results_with_evict_give_way_to_tasks(make_cluster, connect, make_app):
     cluster = make_cluster(cache={"maxBytes": "4MiB"}).start()
     connect(cluster.create_key("full"), *cluster.nodes)
-    app = make_app()
+    make_app().backend.mark_as_done("kept", "x" * 100_000)
+    app = make_app(result_backend_transport_options={"evict": True})
     for number in range(50):
         app.backend.mark_as_done(f"id{number}", "x" * 100_000)
     add.delay("x" * 500_000, "")
-    assert [app.AsyncResult(id).state for id in ("id0", "id49")] == ["PENDING", "SUCCESS"]
+    states = [app.AsyncResult(id).state for id in ("kept", "id0", "id49")]
+    assert states == ["SUCCESS", "PENDING", "SUCCESS"]
 
 
 def test_a_full_consumer_leaves_tasks_to_others_and_an_idle_one_waits(db, monkeypatch):
@@ -325,6 +306,69 @@ def test_a_worker_sends_a_message_once_although_a_proxy_has_replaced_its_success
         assert db.queue("celery").length().ready == 2
     attempts = proxy.seen(faults.has(path))
     assert len(attempts) == 6 and len({(one.key, one.slot, one.body) for one in attempts}) == 1
+
+
+def test_the_retries_of_kombu_send_a_task_once_to_each_of_its_queues(db, proxy):
+    exchange = kombu.Exchange("both")
+    queues = [kombu.Queue(name, exchange, "key") for name in "ab"]
+    with kombu.Connection("insi://", transport_options={"timeout": 1}) as connection:
+        for name in "ab":
+            lost = proxy.always(
+                lambda sent, name=name: sent.has("/queue/push") and sent.json["key"] == name,
+                faults.drop_answer,
+            )
+            policy = {"errback": lambda *_, lost=lost: setattr(lost, "times", 0)}
+            connection.Producer().publish(
+                name, "key", exchange=exchange, declare=queues, retry=True, retry_policy=policy
+            )
+            assert lost.times == 0, "kombu has retried"
+    assert [queue.ready for queue in db.queues()] == [2, 2]
+
+
+@pytest.mark.parametrize("size", [10, 2_200_000], ids=["whole", "fragments"])
+def test_the_retries_of_kombu_send_a_broadcast_once(db, proxy, size):
+    queue, received = kombu.Queue("mine", kombu.Exchange("all", "fanout")), []
+    with (
+        kombu.Connection("insi://") as reader,
+        reader.Consumer(queue, on_message=received.append, no_ack=True),
+        kombu.Connection("insi://") as writer,
+    ):
+        # Only the last event of the message is that small.
+        proxy.on(
+            lambda sent: sent.has("/events") and len(sent.body) < 690_000,
+            faults.replace_answer(Answer(500, b"a page")),
+            times=3,
+        )
+        bodies, policy = [os.urandom(size).hex(), "last"], {"retry_errors": (insi.Error,)}
+        for body in bodies:
+            writer.Producer().publish(body, exchange="all", retry=True, retry_policy=policy)
+            reader.drain_events(timeout=60)
+    assert [message.payload for message in received] == bodies
+
+
+def test_a_message_that_is_published_twice_arrives_twice(db):
+    with kombu.Connection("insi://") as connection, connection.channel() as channel:
+        message = channel.prepare_message("hello")
+        for _ in range(2):
+            channel.basic_publish(message, "", "plain")
+    assert db.queue("plain").length().ready == 2
+
+
+def test_a_task_with_an_eta_waits_while_its_revocation_cannot_be_read(db, proxy, make_app):
+    app = make_app()
+    add.apply_async((1, 2), countdown=1)
+    plain = add.delay(3, 4)
+    proxy.always(lambda sent: b"celery-revoked" in sent.body, faults.reply(Answer(403)))
+    assert [request.id for request in take_parts(app)] == [plain.id]
+    assert [job.attempts for job in db.queue("celery").items("delayed")] == [0]
+
+
+def test_a_task_whose_eta_is_beyond_the_longest_delay_is_delayed_again(db, make_app):
+    app, queue = make_app(), db.queue("celery")
+    add.apply_async((1, 2), countdown=90 * 86400)
+    queue.now(job.id for job in queue.items("delayed"))
+    assert not take_parts(app)
+    assert [round(job.due / 86400) for job in queue.items("delayed")] == [30]
 
 
 def test_a_task_that_is_sent_again_on_purpose_is_no_replay(db, proxy, make_app):
@@ -460,7 +504,7 @@ def test_a_consumer_that_wastes_turns_warns_once(db, caplog, monkeypatch, rate_l
     db.queue("texts", rate_limit=rate_limit, rate_per=600).push("task")
     woken = threading.Semaphore(0)
     with (
-        contextlib.closing(_sources.Leases(db, "texts", 600, None)) as leases,
+        contextlib.closing(_sources.Leases(db, "texts", 600, None, 3600, mock.Mock())) as leases,
         contextlib.closing(_sources.Jobs(woken.release, leases)) as source,
     ):
         for _ in range(2):
@@ -470,19 +514,11 @@ def test_a_consumer_that_wastes_turns_warns_once(db, caplog, monkeypatch, rate_l
     assert caplog.text.count("give that queue its own workers") == bool(rate_limit)
 
 
-def test_a_proxy_that_hides_the_level_fails_no_task_with_an_eta(db, proxy, make_app):
-    proxy.always(lambda sent: sent.call in ("/healthz", "/limits"), faults.reset)
-    make_app()
-    add.apply_async((1, 2), countdown=700, declare=[], retry=False, ignore_result=True)
-    assert db.queue("celery").length().ready == 1
-
-
 @pytest.mark.parametrize("countdown", [700, 5000])
 @pytest.mark.parametrize("setting", ["expire_after", "max_leased", "refused"])
-def test_below_level_9_a_task_of_a_bounded_queue_is_delayed_until_its_eta(
-    db, proxy, make_app, monkeypatch, countdown, setting
+def test_a_task_of_a_bounded_queue_is_delayed_until_its_eta(
+    db, proxy, make_app, countdown, setting
 ):
-    monkeypatch.setattr(Session, "has_level", lambda session, level: level < 9)
     if setting == "refused":
         proxy.always(lambda sent: sent.query.get("prefix") == "celery", faults.reply(Answer(403)))
     else:
@@ -527,8 +563,15 @@ def test_an_order_key_is_passed_on_and_outlasts_a_requeue(db, make_app):
         channel.basic_get("celery").requeue()
     holder, blocked = queue.items_of_key("7")
     assert first.id in holder.text and blocked.state == "blocked"
-    with pytest.warns(UserWarning, match="order_key has no effect"):
-        add.apply_async((1, 2), order_key="k" * 481)
+
+
+@pytest.mark.parametrize(("key", "queue"), [("", "celery"), ("k" * 481, "celery"), ("k", "all")])
+def test_an_order_key_that_cannot_work_is_refused(db, make_app, key, queue):
+    with make_app(task_queues=[kombu.Queue("celery"), Broadcast("all")]).connection() as worker:
+        Broadcast("all").declare(channel=worker.default_channel)
+    with pytest.raises(ValueError, match="order_key"):
+        add.apply_async((1, 2), order_key=key, queue=queue)
+    assert not list(db.queues())
 
 
 def test_the_lease_of_a_task_lasts_most_of_the_time_to_its_eta(db, make_app):
@@ -556,18 +599,16 @@ def test_a_broadcast_may_exceed_max_value(make_cluster, connect, limit, size):
     assert [message.payload for message in received] == bodies
 
 
-def test_an_older_library_receives_no_fragment_of_a_reply(db):
+def test_a_reply_may_exceed_max_value(db):
     exchange, received = kombu.Exchange("reply.celery.pidbox"), []
     queue, bodies = kombu.Queue("mine", exchange, "id"), ["x" * 2**22, "small"]
     with (
-        db.subscribe("celery-fanout/reply.celery.pidbox/id") as older,  # as 0.5.0 subscribes
         kombu.Connection("insi://") as connection,
         connection.Consumer(queue, on_message=received.append, no_ack=True),
     ):
         for body in bodies:
             connection.Producer().publish(body, "id", exchange=exchange, serializer="json")
             connection.drain_events(timeout=60)
-        assert json.loads(older.next(60).data)["body"] == '"small"'
     assert [message.payload for message in received] == bodies
 
 
@@ -627,11 +668,15 @@ def test_an_option_without_effect_is_reported(db, make_app):
 
 
 @pytest.mark.parametrize("setting", ["broker_vhost", "redis_db"])
-def test_a_database_number_outside_the_url_is_reported(db, make_app, setting):
+def test_a_database_number_outside_the_url_is_refused(db, make_app, setting):
     make_app(**{setting: "2"})
-    with pytest.warns(UserWarning, match=f"{setting} has no effect.*insi://host/N") as warnings:
+    with pytest.raises(ValueError, match=f"{setting}.*insi:///2"):
         add.delay(1, 2)
-    assert all(setting in str(it.message) for it in warnings if it.category is UserWarning)
+    assert not list(db.queues())
+    make_app(**{setting: "2"}, broker_url="insi:///2", result_backend="insi:///2")
+    with pytest.warns(UserWarning, match=f"{setting} has no effect"):
+        add.delay(1, 2)
+    assert [queue.name for queue in db.queues()] == ["db2:celery"]
 
 
 def test_a_queue_reads_like_a_list_of_redis(db, make_app):

@@ -29,6 +29,7 @@ from .tasks import (
     kill_worker,
     large,
     note,
+    retry_when_told,
     succeed_at_last,
     total,
 )
@@ -197,14 +198,11 @@ def test_a_shrink_takes_only_children_that_wait_for_no_ack(db, proxy, make_app, 
     assert result.get(PATIENCE) == 3
 
 
-def test_an_early_ack_counts_as_completed_unless_a_node_refuses_that(db, proxy, make_app):
-    for status, name in (400, "BAD_REQUEST"), (503, "UPGRADE_PENDING"):
-        refusal = Answer(status, b'{"error_type":"%b","message":"too old"}' % name.encode())
-        proxy.on(lambda sent: b'"completed"' in sent.body, faults.reply(refusal))
+def test_an_early_ack_counts_as_completed(db, make_app):
     make_app().start_worker("--concurrency=1", "--max-tasks-per-child=1", pool="prefork")
     assert [add.delay(1, number).get(PATIENCE) for number in range(3)] == [1, 2, 3]
     queue = next(db.queues("celery"))
-    assert (queue.pushed, queue.completed, queue.timed_runs, queue.leased) == (3, 1, 0, 0)
+    assert (queue.pushed, queue.completed, queue.timed_runs, queue.leased) == (3, 3, 0, 0)
 
 
 def test_a_worker_outlasts_the_refusals_of_a_proxy(db, proxy, make_app):
@@ -308,6 +306,40 @@ def test_a_worker_keeps_its_task_through_an_outage(make_cluster, connect, make_a
     assert app.control.ping(["one@test"], timeout=PATIENCE)
 
 
+def test_a_retry_waits_out_an_outage(db, proxy, make_app, tmp_path):
+    os.mkfifo(fifo := tmp_path / "fifo")
+    app = make_app(broker_transport_options={"timeout": 0.3}, task_publish_retry=False)
+    app.conf.broker_transport_options = {}  # only the worker needs them
+    worker, result = app.start_worker(), retry_when_told.delay(str(fifo))
+    wait(lambda: result.state == "WAITING", "the task runs")
+    outage = proxy.always(faults.is_any, faults.reset)
+    fifo.write_text("")
+    worker.wait_for("cannot reach the broker")
+    lost = proxy.always(faults.has("/queue/push"), faults.drop_answer)
+    outage.times = 0
+    worker.wait_for("cannot send a task")
+    lost.times = 0
+    assert result.get(PATIENCE) == 1
+    wait(lambda: db.queue("celery").length() == insi.QueueLength(), "it is acknowledged")
+    assert next(db.queues("celery")).pushed == 2
+
+
+@pytest.mark.parametrize("serializer", ["json", "msgpack"])
+def test_a_revocation_outlasts_the_workers_and_spares_a_later_task(db, make_app, serializer):
+    app = make_app(task_serializer=serializer, accept_content=["json", serializer])
+    distant = note.apply_async(["distant"], countdown=90 * DAY)
+    for text in "first", "second":
+        note.apply_async([text], task_id="reminder", countdown=0.1)
+        app.control.revoke([distant.id, "reminder"])
+    note.apply_async(["third"], task_id="reminder", countdown=0.1)
+    assert [round(mark.ttl / DAY) for mark in db.cache.list("celery-revoked/")] == [31, 31]
+    queue = db.queue("celery")
+    queue.now(job.id for job in queue.items("delayed"))
+    app.start_worker()
+    wait(lambda: db.get("notes") and queue.length() == insi.QueueLength(), "all tasks are gone")
+    assert (db.get("notes").text, distant.state) == ("third ", "REVOKED")
+
+
 def test_priorities_routes_retries_and_times(db, make_app):
     app = make_app(task_routes={"note": "notes"}, worker_prefetch_multiplier=1)
     notes = [note.apply_async([priority], priority=priority) for priority in (9, 3, None, 6)]
@@ -328,15 +360,14 @@ def test_priorities_routes_retries_and_times(db, make_app):
 
     # The worker holds a near task. Far ones wait in the queue, for up to 30 days.
     queue, inspect = db.queue("celery"), app.control.inspect(["one@test"], timeout=PATIENCE)
-    near, _, farthest = (add.apply_async((1, 2), countdown=it) for it in (3600, DAY, 99 * DAY))
+    near, *_ = (add.apply_async((1, 2), countdown=it) for it in (3600, DAY, 99 * DAY))
     delayed = list(queue.items("delayed"))
     assert [round(job.due / 3600) for job in delayed] == [23, 30 * 24]
-    queue.now([delayed[1].id])
 
     def scheduled():
         return [task["request"]["id"] for task in inspect.scheduled()["one@test"]]
 
-    wait(lambda: sorted(scheduled()) == sorted([near.id, farthest.id]), "the worker holds them")
+    wait(lambda: scheduled() == [near.id], "the worker holds it")
 
     queue.push("this is no task")
     assert add.delay(1, 2).get(PATIENCE) == 3

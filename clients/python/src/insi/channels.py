@@ -30,12 +30,12 @@ from ._adapters.common import (
     FULL,
     TOO_LARGE,
     Cluster,
+    check_unused,
     cluster_for,
     hide_secrets,
     in_parts,
     list_keys,
     sending_once,
-    warn_of_options,
 )
 from ._background import is_fatal
 from ._jobs.queue import DEFAULT_LEASE
@@ -51,7 +51,7 @@ _THREADS = 64
 _POP_WAIT = 10
 # A stream catches up in one burst after a failover, so `capacity` would be too small a bound.
 _MAX_BUFFERED = 10_000
-_PROCESS_ID = re.compile("p[0-9a-f]{16}")  # before 0.7.0, ids had no "p", and pings were unknown
+_PROCESS_ID = re.compile("p[0-9a-f]{16}")  # the name of a channel may have come from elsewhere
 _SHORTEST_PING_TIMEOUT = 8  # a stream needs up to six seconds to leave a frozen node
 _ANSWERED, _SILENT = "a", "s"
 
@@ -112,7 +112,7 @@ class _Topics:
             return tx.commit().results
 
         # After a failure, a process merely continues to get its own copies.
-        with contextlib.suppress(*FULL, errors.Conflict, errors.Forbidden, errors.NoSuchCall):
+        with contextlib.suppress(*FULL, errors.Conflict, errors.Forbidden):
             pings = dict(zip(ids, in_parts([*map(self._key, ids)], db.cache.get_many), strict=True))
             for id, ping in pings.items():
                 if ping and ping.text == _SILENT:
@@ -410,13 +410,17 @@ class _Process:
             self._buffers.clear()
 
 
-def _url(host: Any) -> str:
-    """channels_redis also takes `(host, port)`, and a dict with these two or `address`."""
+def _url(host: Any, unused: dict[str, Any]) -> str:
+    """channels_redis also takes `(host, port, db)`, and a dict with these or `address`.
+
+    What the URL lacks goes into `unused`.
+    """
     if isinstance(host, Mapping):
-        warn_of_options(host.keys() - ({"address"} if host.get("address") else {"host", "port"}))
+        used = {"address"} if host.get("address") else {"host", "port"}
+        unused |= hide_secrets({name: host[name] for name in host.keys() - used})
         host = host.get("address") or (host["host"], host.get("port", ""))
     if not isinstance(host, str) and len(host) > 2:
-        warn_of_options(["db"])
+        unused["db"] = host[2]
     return host if isinstance(host, str) else "insi://{}:{}".format(*host)
 
 
@@ -442,11 +446,12 @@ class ChannelLayer(BaseChannelLayer):
         max_ttl: Duration | None = None,
         **options: Any,
     ) -> None:
-        hosts = hide(hosts if isinstance(hosts, str) else [_url(host) for host in hosts or ()])
+        unused: dict[str, Any] = {}
+        hosts = hide(hosts if isinstance(hosts, str) else [_url(it, unused) for it in hosts or ()])
         options = hide_secrets(options)
         super().__init__(expiry, capacity, self.compile_capacities(channel_capacity or {}))
         self.group_expiry = group_expiry
-        location = parse(hosts or None)
+        check_unused(unused, location := parse(hosts or None))
         self._cluster, self._max_ttl = cluster_for(location, options), max_ttl
         self._db, self._prefix = self._cluster.db, f"{location.prefix}{location.database}{prefix}/"
         self._topics = _Topics(self._cluster, self._prefix, expiry, group_expiry)

@@ -7,7 +7,7 @@ from typing import Any
 
 from kombu.utils.url import as_url
 
-from .._adapters.common import Cluster, cluster_for, warn_of_options
+from .._adapters.common import Cluster, check_unused, cluster_for, hide_secrets
 from .._net.url import Location, hide, parse
 from .._sync import Tx
 
@@ -22,7 +22,8 @@ outbox = contextvars.ContextVar[tuple[Cluster, list[Tx]] | None]("outbox", defau
 def cluster_of(location: Location, options: Mapping[str, Any], own: set[str]) -> Cluster:
     """`options` are transport options, of which the caller reads `own` itself."""
     known = options.keys() & {"ca", "timeout", "follow_leader"}
-    warn_of_options(options.keys() - known - own - {"global_keyprefix"})
+    unused = options.keys() - known - own - {"global_keyprefix"}
+    check_unused(hide_secrets({name: options[name] for name in unused}), location)
     return cluster_for(location, {name: options[name] for name in known})
 
 
@@ -47,9 +48,9 @@ def take_over_urls(connection: Any) -> Location:
         urls = hide(as_url(connection.transport_cls, urls, connection.port))
     elif connection.port:
         urls = hide(_HOST_WITHOUT_PORT.sub(rf"\g<0>:{connection.port}", urls))
-    unused = {"broker_user": connection.userid, "broker_vhost": connection.virtual_host != "/"}
-    warn_of_options(filter(unused.get, unused))
     location = parse([urls, as_url("insi", password=connection.password)])
+    unused = {"broker_user": connection.userid, "broker_vhost": connection.virtual_host}
+    check_unused({name: it for name, it in unused.items() if it and it != "/"}, location)
     if _TOKEN.search(urls):
         connection.password = location.token
     connection.hostname, connection.alt, connection.cycle = _TOKEN.sub("", urls), [], None

@@ -3,7 +3,7 @@
 Celery makes such messages itself: a worker sends up to 50,000 revoked tasks to each new worker.
 """
 
-import os
+import hashlib
 import struct
 import zlib
 from collections.abc import Callable
@@ -20,14 +20,15 @@ _MAX_BYTES = 64 * 2**20  # of a message, and of all incomplete ones of a subscri
 
 
 def publish_any_size(publish: Callable[[str, Value], object], topic: str, message: str) -> None:
-    """Fragments use a subtopic, because a fragment of a reply would crash a worker of 0.5.0."""
+    """Fragments use a subtopic. A message that is published again has the same ones."""
     try:
         publish(topic, message)
         return
     except TOO_LARGE:
         if len(data := message.encode()) > _MAX_BYTES:
             raise
-    data, id, offset, size = zlib.compress(data, 1), os.urandom(16), 0, _FRAGMENT_BYTES
+    data, offset, size = zlib.compress(data, 1), 0, _FRAGMENT_BYTES
+    id = hashlib.blake2b(data, digest_size=16).digest()  # its delivery tag makes it unique
     while offset < len(data):
         header = _HEADER.pack(_MAGIC, id, offset, len(data))
         try:

@@ -1,4 +1,4 @@
-"""The `order_key` of `apply_async`, and warnings wherever the order cannot be kept."""
+"""The `order_key` of `apply_async`, and warnings where Celery does not keep the order."""
 
 import warnings
 from typing import Any
@@ -19,8 +19,7 @@ def order_key_for(message: Json) -> str | None:
         return None
     key = str(properties["order_key"])
     if not 0 < len(key.encode()) <= MAX_KEY_BYTES:
-        _warn(f"order_key has no effect unless it has 1 to {MAX_KEY_BYTES} bytes")
-        return None
+        raise ValueError(f"order_key must have 1 to {MAX_KEY_BYTES} bytes")
     return key
 
 

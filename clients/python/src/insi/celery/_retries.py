@@ -1,11 +1,11 @@
 """A worker retries its writes for longer than a producer does: nobody else could repeat them."""
 
-import contextlib
+import functools
 import itertools
 import math
 import time
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Callable
+from typing import Any, cast
 
 import celery
 from celery import signals
@@ -26,7 +26,7 @@ _has_worker = False
 
 
 class StillFull(errors.Error):
-    """A worker has waited five minutes for space. Celery and kombu do not retry this error."""
+    """Even a worker's write does not fit. Celery and kombu do not retry this error."""
 
 
 def in_worker() -> bool:
@@ -44,15 +44,26 @@ def is_any_outage(error: Exception) -> bool:
     return (isinstance(error, OperationalError) and not _is_blocked(error)) or is_outage(error)
 
 
-@contextlib.contextmanager
-def refusals_as_outages() -> Iterator[None]:
-    """kombu retries by an error's class. Any other error ends a worker, or fails its task."""
-    try:
-        yield
-    except (errors.AuthenticationFailed, errors.BadResponse) as error:
-        if in_worker() and is_outage(error):
-            raise errors.Unavailable(str(error)) from error
-        raise
+def patient[Method: Callable[..., Any]](method: Method) -> Method:
+    """For the transport's calls. In a task they wait out an outage, as sending a task needs them.
+
+    The worker's main loop must not wait. There a refusal becomes an outage, because kombu retries
+    by an error's class, and any other error ends the worker.
+    """
+
+    @functools.wraps(method)
+    def call(self: Any, *arguments: Any, **options: Any) -> Any:
+        once = functools.partial(method, self, *arguments, **options)
+        if celery.current_task:
+            return retry_during_outage(self.db, "reach the broker", once)
+        try:
+            return once()
+        except (errors.AuthenticationFailed, errors.BadResponse) as error:
+            if in_worker() and is_outage(error):
+                raise errors.Unavailable(str(error)) from error
+            raise
+
+    return cast(Method, call)
 
 
 def retry_while_refused[T](db: Client, what: str, write: Callable[[], T]) -> T:
@@ -72,10 +83,9 @@ def send_reply(publish: Callable[[], object]) -> None:
         log.warning("cannot reply to a control command: %r", error)
 
 
-def retry_during_outage[T](db: Client, write: Callable[[], T]) -> T:
+def retry_during_outage[T](db: Client, what: str, write: Callable[[], T]) -> T:
     if not in_worker():
         return write()
-    what = "store a result"
     return wait_out(lambda: retry_while_refused(db, what, write), what, counts=is_any_outage)
 
 
@@ -92,6 +102,11 @@ def retry_while_full[T](write: Callable[[], T]) -> T:
                 raise StillFull(f"no space after {SPACE_WAIT:g} s: {error}") from error
             time.sleep(backoff(next(refusals), first=0.1, longest=2))
     return write()
+
+
+def insist[T](db: Client, what: str, write: Callable[[], T]) -> T:
+    """In a worker, a task or a result waits for the cluster, and for space."""
+    return retry_during_outage(db, what, lambda: retry_while_full(write))
 
 
 def _note_role(signal: object, **rest: Any) -> None:

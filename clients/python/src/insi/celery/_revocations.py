@@ -1,0 +1,79 @@
+"""Stores revocations, because a task may wait for its ETA until all workers have forgotten them.
+
+Each `revoke` gives the task's id a *mark* in the cache, with a random value. A task with an ETA
+carries the mark that its id had when it was sent. If the mark has changed since, the task is
+revoked. So no clocks are compared, and a later task may use the same id.
+"""
+
+import contextlib
+import functools
+import secrets
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+from kombu.utils.functional import maybe_list
+
+from .. import _client
+from .._adapters.common import Cluster, in_parts
+from .._net.session import Session
+from .._net.threads import run
+from .._values import LONGEST_DELAY, Json
+
+_MARK_SECONDS = LONGEST_DELAY + 86400  # within this time, each waiting task reaches a worker
+
+
+def has_eta(message: Json) -> bool:
+    headers = message.get("headers")
+    return isinstance(headers, dict) and all(map(headers.get, ("task", "id", "eta")))
+
+
+class Revocations:
+    def __init__(self, cluster: Cluster, key_of: Callable[[str], str]) -> None:
+        self._cluster, self._key_of = cluster, key_of
+
+    def store(self, command: Json) -> None:
+        """Marks the tasks that a control command revokes. That helps to drain a full cache."""
+
+        def write(ids: Sequence[str], ttl: float) -> list[Any]:
+            tx, mark = self._cluster.db.tx(), {"value": secrets.token_hex(6), "follow_up": True}
+            for id in ids:
+                tx.call("/cache/set", mark | {"key": self._key_of(id), "ttl": ttl})
+            return tx.commit().results
+
+        if command.get("method") in ("revoke", "terminate"):
+            in_parts(
+                [str(id) for id in maybe_list(command["arguments"].get("task_id")) or ()],
+                lambda ids: self._cluster.with_ttl(_MARK_SECONDS, functools.partial(write, ids)),
+            )
+
+    def _marks(self, session: Session, tasks: Sequence[Json]) -> list[str | None]:
+        keys = [self._key_of(str(task["headers"]["id"])) for task in tasks]
+        entries = in_parts(keys, lambda part: run(_client.Client(session).cache.get_many(part)))
+        return [entry.text if entry else None for entry in entries]
+
+    def stamp(self, task: Json) -> Json:
+        """The message to send for a task with an ETA."""
+        (mark,) = self._marks(self._cluster.db._inner._session, [task])
+        return task | {"revocation": mark} if mark else task
+
+    def flag(self, session: Session, tasks: Sequence[Json]) -> None:
+        """Sets `is_revoked` in each of these received tasks with an ETA."""
+        for task, mark in zip(tasks, self._marks(session, tasks), strict=True):
+            task["is_revoked"] = mark not in (None, task.get("revocation"))
+
+
+@contextlib.contextmanager
+def discarding_if_revoked(message: Json) -> Iterator[None]:
+    """Makes Celery discard a flagged task that it receives in this block, and no other one."""
+    if not message.get("is_revoked"):
+        yield
+        return
+    from celery.worker.state import revoked  # producers need not load the worker
+
+    was_known = (id := message["headers"]["id"]) in revoked
+    revoked.add(id)
+    try:
+        yield
+    finally:
+        if not was_known:
+            revoked.discard(id)
