@@ -21,7 +21,7 @@ describe("arguments", () => {
     [{ endpoints: "https://ada:secret@localhost" }, "without user"],
     [{ endpoints: "insi://secret@a" }, "has the form"],
     [{ endpoints: "insi://:secret/x@a" }, "has the form"],
-    [{ endpoints: "insi://a?token=secret" }, "has the form"],
+    [{ endpoints: "insi://a?token=secret" }, "other than ca"],
     [{ endpoints: "insis://:secret@" }, "has the form"],
     [{ token: "" }, "INSI_API_KEY"],
     [{ token: "a\nsecret" }, "characters"],
@@ -70,12 +70,8 @@ describe("arguments", () => {
     expect(((error as Error).cause as Error).cause).toBe(thrown);
   });
 
-  test("a URL may have the parameters of another library", async () => {
-    const warn = vi.spyOn(console, "warn").mockReturnValue();
-    onTestFinished(() => warn.mockRestore());
-    const { host } = new URL(process.env.INSI_ENDPOINT ?? "");
-    const db = client({ endpoints: `insi://${host}?connect_timeout=3` });
-    expect(warn).toHaveBeenCalledOnce();
+  test("the path of a raw call is sent as it is", async () => {
+    const db = client();
     await db.set("5% off", "1");
     expect(await db.call("/get?key=5%25%20off")).toMatchObject({ data: "1" });
   });

@@ -55,6 +55,7 @@ def test_what_a_url_means(monkeypatch, urls, endpoints, settings):
         "insi://:secret@host/0x",
         "insi://:secret@a,b",
         "insi://host?token=secret",
+        "insi://host?secret==",
         "insis://:secret@",
         "redis://:secret,more@host",
         "http://:secret@host",
@@ -109,14 +110,7 @@ def test_a_connection_that_breaks_as_aiohttp_writes_does_not_show_the_token(monk
     assert report(failure.value).count("secret") == 0
 
 
-def test_an_unknown_parameter_gets_one_warning(caplog):
-    for _ in range(2):
-        assert parse("insi://a?connect_timeout=3&database=secret") == parse("insi://a")
-    assert caplog.text.count("connect_timeout") == 1
-    assert "secret" not in caplog.text
-
-
-def test_connect_takes_a_url(monkeypatch, balancer, caplog):
+def test_connect_takes_a_url(monkeypatch, balancer):
     async def read():
         async with insi.aio.connect(url) as db:
             return (await db.get("k")).value
@@ -125,9 +119,8 @@ def test_connect_takes_a_url(monkeypatch, balancer, caplog):
     nodes = f"{balancer.url};{os.environ['INSI_ENDPOINT']}"
     url = nodes.replace("http://", f"insi://:{os.environ['INSI_API_KEY']}@")
     monkeypatch.setenv("INSI_API_KEY", "another")
-    with insi.connect(f"{url}?prefix=shop:") as db:
+    with insi.connect(url) as db:
         db.set("k", "v")
-    assert "prefix" in caplog.text
     assert asyncio.run(read()) == "v"
     with insi.connect(url, "wrong") as db, pytest.raises(insi.AuthenticationFailed):
         db.get("k")

@@ -30,9 +30,15 @@ def test_one_url_has_nodes_and_token(get_driver, name, proxy, token, api):
     nodes = ";".join(proxy.urls).replace("http://", "insi://")
     driver = get_driver(name, INSI_ENDPOINT=nodes, INSI_API_KEY="wrong")
     driver.connect(endpoints=[nodes.replace("insi://", start, 1)])("set", key="a", value="1")
-    driver.connect(endpoints=[f"{start}/1?prefix=shop:"])("set", key="b", value="2")
+    driver.connect(endpoints=[f"{start}/0"])("set", key="b", value="2")
     driver.connect(endpoints=["insi://:wrong@"], token=token)("set", key="c", value="3")
     assert reading.values(api) == {"a": "1", "b": "2", "c": "3"}
+
+
+@pytest.mark.parametrize("suffix", ["/2", "?prefix=shop:", "?key_prefix=shop:", "?prefix:shop"])
+def test_a_url_that_would_not_keep_sites_apart_is_refused(connect, proxy, suffix):
+    with pytest.raises(Failed, match="URL"):
+        connect(endpoints=[proxy.urls[0].replace("http://", "insi://") + suffix])
 
 
 def test_under_insic_test_a_url_with_a_token_must_name_its_node(get_driver, name, proxy, token):

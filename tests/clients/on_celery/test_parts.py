@@ -704,18 +704,19 @@ def test_urls_need_no_import(db, start, tmp_path):
     assert db.queue("celery").length().ready == 1 and db.cache.get("celery-task-meta-id")
 
 
-@pytest.mark.parametrize("host", ["127.0.0.1", "insi://127.0.0.1?heartbeat=30"])
+@pytest.mark.parametrize("host", ["127.0.0.1", "insi://127.0.0.1?connect_timeout=30"])
 def test_port_and_token_may_be_separate_settings(shared, token, host):
     connection = kombu.Connection(host, transport="insi", port=shared.http_port, password=token)
     with connection.clone() as clone:
         assert clone.channel().client.llen("celery") == 0
 
 
-def test_a_url_may_have_the_options_of_kombu(db, caplog):
-    clone = kombu.Connection("insi://?connect_timeout=30&prefix=a&login_method=PLAIN").clone()
+def test_a_url_may_have_only_the_connect_timeout_of_kombu(db):
+    clone = kombu.Connection("insi://?connect_timeout=30&prefix=a").clone()
     with clone:
         assert (clone.connect().prefix, clone.connect_timeout) == ("a", 30)
-    assert "login_method" in caplog.text and "connect_timeout" not in caplog.text
+    with pytest.raises(ValueError, match="login_method"):
+        kombu.Connection("insi://?login_method=PLAIN").connect()
 
 
 @pytest.mark.parametrize(("path", "prefix"), [("/0", ""), ("/1", "db1:"), ("/2?prefix=a", "adb2:")])
