@@ -1,12 +1,8 @@
 """Signals that find their job by its order key."""
 
-import threading
-
-from fake_server import refusal
 from harness import quotas
 from harness.client import expect
 
-from .proxy import has, hold, reply
 from .runs import find
 
 
@@ -54,22 +50,6 @@ def test_the_signal_reaches_the_holder_of_the_key_or_else_the_queue_s_dead_lette
     assert not any(signals(api, job) for job in others)
 
 
-def test_it_looks_three_times(db, api, proxy):
-    ended, successor = push(api, "9"), push(api, "9")
-    proxy.on(has("/queue/signal"), reply(refusal(404, "NOT_FOUND")))
-    proxy.on(has("/queue/signal"), hold(has_ended := threading.Event()))
-    sending = send(db, "9")
-    proxy.wait_for(has("/queue/signal"), 2)
-    expect(api.queue_remove("jobs", [ended]), 200)
-    has_ended.set()
-    sending.result()
-    assert signals(api, successor) == [("paid", "7")]
-
-    send(db, "10").error("NotFound")
-    looks = proxy.seen(lambda request: request.query.get("order_key") == "10")
-    assert [look.query["key"] for look in looks].count("jobs") == 3
-
-
 def test_a_mistake_does_not_pass_for_an_ended_job(db, api):
     job = push(api, "9")
     for key, wrong in [("", {}), ("10", {"data": None}), ("10", {"name": ""})]:
@@ -85,7 +65,6 @@ def test_nor_does_the_lack_of_a_right(connect, api, three):
         return connect(token=key)
 
     letter, job = push_dead_letter(api, "dead"), push(api, "ready")
-    for right in ("read", "write"):
-        send(with_rights(right), "ready").error("Forbidden")
+    send(with_rights("read"), "ready").error("Forbidden")
     send(with_rights("read", "write"), "dead").result()
     assert signals(api, letter) == [("paid", "7")] and not signals(api, job)

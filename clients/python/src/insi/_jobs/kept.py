@@ -18,6 +18,7 @@ from dataclasses import dataclass, replace
 from .. import errors
 from .._net.runtime import now
 from .._tx import Call
+from .._values import Json
 from .attempt import Attempt
 from .job import Job
 from .steps import FinishedStep
@@ -33,6 +34,7 @@ class _Work:
     steps: dict[str, FinishedStep]
     calls: list[Call]
     result: object
+    ack_options: Json
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +67,7 @@ class KeptRuns:
         self._lock = threading.Lock()
 
     def keep(self, attempt: Attempt, steps: dict[str, FinishedStep]) -> None:
-        work = _Work(steps.copy(), attempt.calls.copy(), attempt.result)
+        work = _Work(steps.copy(), attempt.calls.copy(), attempt.result, attempt.ack_options())
         self._store(attempt, work, attempt.lease.needed_ttl)
 
     def note_stall(self, attempt: Attempt) -> None:
@@ -103,7 +105,7 @@ class KeptRuns:
     async def resume(self, run: KeptRun, job: Job) -> bool:
         """Returns whether the handler must run."""
         if run.work and not run.work.steps:
-            job._attempt.adopt(run.work.calls, run.work.result)
+            job._attempt.adopt(run.work.calls, run.work.result, run.work.ack_options)
             return False
         await self._lengthen_lease(run, job)
         if job._attempt.is_settled:
