@@ -174,14 +174,27 @@ func TestTinyDurationsOnlyCauseOneWarning(t *testing.T) {
 		wantErr(t, err, insi.ErrQueueEmpty)
 		wantErr(t, must(db.Lock(ctx, "l", insi.LockOptions{Wait: d})).Release())
 	}
-	must(db.Cache().Set(ctx, "k", nil, 30))
-	must(db.Cache().Create(ctx, "new", nil, 30))
-	must(db.Tx().CacheSet("k", nil, 30).CacheTouch("k", 30).Commit(ctx))
-	must(db.RateLimit(ctx, "rate", 1, 30))
-	_, err := db.Cache().Set(ctx, "k", nil, -30)
-	wantErr(t, err, insi.ErrBadRequest)
 	wantText(t, logged.String(), "30*time.Second")
 	want(t, strings.Count(logged.String(), "\n"), 1)
+}
+
+func TestATinyTTLIsRefused(t *testing.T) {
+	t.Parallel()
+	ctx, db := t.Context(), connect(t)
+	cache, second := db.Cache(), func(_ any, err error) error { return err }
+	for _, err := range []error{
+		second(cache.Set(ctx, "k", nil, 30)),
+		second(cache.Create(ctx, "k", nil, 30)),
+		second(cache.CAS(ctx, "k", nil, nil, 30)),
+		second(cache.Add(ctx, "k", 1, 30)),
+		cache.Touch(ctx, "k", 30),
+		second(db.Tx().CacheSet("k", nil, 30).Commit(ctx)),
+		second(db.Tx().CacheTouch("k", 30).Commit(ctx)),
+		second(db.RateLimit(ctx, "k", 1, 30)),
+	} {
+		wantErr(t, err, insi.ErrBadRequest)
+		wantText(t, err.Error(), "30*time.Second")
+	}
 }
 
 func TestEveryTakesAnyNameThatItsKeyMayWrite(t *testing.T) {

@@ -76,7 +76,7 @@ async def report(job: insi.aio.Job) -> None:
     async for part in batch.failures():
         if part.error != "cancelled":
             reasons.setdefault(part.error.removeprefix("dead: ").split("\n")[0], []).append(
-                part.text
+                str(part.preview or part.text)
             )
     state = await load(job.text, "state") | {"verified": end.succeeded, "reasons": reasons}
     state["status"] = "finished" if end.state == "sealed" else "stopped"

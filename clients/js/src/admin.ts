@@ -1,7 +1,7 @@
 import { guard } from "./arguments.js";
 import { download } from "./blobs.js";
 import { OutcomeUnknown } from "./errors.js";
-import { secondsOf } from "./options.js";
+import { checkValue } from "./options.js";
 import { post, type CallOptions, type Transport } from "./net/transport.js";
 import type { Seconds } from "./time.js";
 
@@ -181,7 +181,8 @@ export class Admin {
   async createKey(name: string, options?: CreateKeyOptions): Promise<{ id: string; key: string }> {
     const names = [...KEY_RESTRICTIONS, "scope", "limits", "signal"];
     const given = copyOf(options ?? {}, names);
-    if (given.expiresIn) given.expiresIn = secondsOf("expiresIn", given.expiresIn);
+    if (given.expiresIn) given.expiresIn = checkValue("expiresIn", given.expiresIn) as number;
+    if (typeof (given.expiresIn ?? 0) !== "number") throw new TypeError("expiresIn takes seconds");
     if (given.scope) refuseMissing(given, KEY_RESTRICTIONS);
     // The server refuses an unknown option. To drop it could give the key more than was meant.
     const { signal, expiresIn, limits, ...others } = given;

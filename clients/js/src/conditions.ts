@@ -1,17 +1,20 @@
 import type { Lock } from "./lock.js";
 import { encode, type Value } from "./value.js";
 
-/** The write happens only if all of these hold. Otherwise it throws Conflict, or LockLost. */
+/**
+ * The write happens only if all of these hold. Otherwise it throws Conflict, or LockLost. None can
+ * be undefined or null, so that a failed lookup does not drop its condition.
+ */
 export interface Conditions {
   /** The key exists; with `false`, it does not. */
-  exists?: boolean | undefined;
+  exists?: boolean;
   /** The key has this value. */
-  oldValue?: Value | undefined;
+  oldValue?: Value;
   /** The key was last written at this index. */
-  index?: number | undefined;
+  index?: number;
   /** This lock is still held. With the lock's key, also pass its `fence`. */
-  lock?: Pick<Lock, "key" | "fence"> | string | undefined;
-  fence?: number | undefined;
+  lock?: Pick<Lock, "key" | "fence"> | string;
+  fence?: number;
 }
 
 /** A cache entry has no index. */

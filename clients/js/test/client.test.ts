@@ -117,8 +117,29 @@ describe("arguments", () => {
       () => call(queue, "delete", "an id"),
       () => call(queue, "purge", new Set(["an id"])),
       () => call(queue, "push", "x", {}, { priority: 1 }),
+      () => call(queue, "push", "x", { order_key: "7" }),
+      () => call(queue, "push", "x", { delay: NaN }),
+      () => call(queue, "length", "SIGTERM"),
+      () => call(queue, "move", "other", undefined),
+      () => call(queue, "move", "other", {}),
+      () => call(queue, "retry", null, { signal: undefined }),
+      () => call(db.cache, "get", "k", { ttl: 60 }),
+      () => call(db.cache, "set", "k", "1", { ttl: Infinity }),
+      () => call(db.cache, "touch", "k"),
+      () => call(db.cache, "touch", "k", NaN),
+      () => call(db, "lock", "k", { limit: Infinity }),
+      () => call(db, "publish", "t", { prices: new Map() }),
+      () => call(db, "call", "/cache/set", { key: "k", value: "1", ttl: NaN }),
+      () => call(db.blobs, "put", undefined, "1"),
+      () => call(db.blobs, "put", "k", "1", { ifAbsent: null }),
+      () => call(db.admin, "createKey", "guest", { expiresIn: "1h" }),
+      () => call(db.admin, "createKey", "guest", { expiresIn: Infinity }),
+      ...["exists", "oldValue", "index", "lock", "fence"].map(
+        (name) => () => call(db, "delete", "k", { [name]: undefined }),
+      ),
     ]) {
-      await expect(rejected(), String(rejected)).rejects.toThrow(/takes|no option|cannot|must/);
+      const refusal = /takes|needs|no option|cannot|must/;
+      await expect(rejected(), String(rejected)).rejects.toThrow(refusal);
     }
     expect(() => call(tx, "purge", queue, ["an id"])).toThrow("no further argument");
     expect(() => call(db, "watch", "k", vi.fn())).toThrow("an object of options");
@@ -140,34 +161,31 @@ describe("arguments", () => {
     await expect(deleting).rejects.toThrow("an object of options");
   });
 
-  test("a wider object of options gets one warning for each call", async () => {
-    const warn = vi.spyOn(console, "warn").mockReturnValue();
-    onTestFinished(() => warn.mockRestore());
-    const config = { timeout: 60, lease: 5, concurrency: 2, signal: AbortSignal.abort() };
-    const db = client(config);
-    await db.queue("wide", config).work(vi.fn(), config);
-    const options = { ttl: 60, signal: new AbortController().signal };
-    await db.cache.set("wide", "1", options);
-    for (const key of ["wide", "wider"]) await db.cache.get(key, options);
-    expect(warn).toHaveBeenCalledTimes(4);
-    const context = { ...options, evict: true, requestId: "7", clock: Date, dryRun: false };
-    await db.set("wide", "2", context);
-    await db.cache.cas("wide", "1", "2", context);
-    expect(await db.deletePrefix("wide", context)).toBe(1);
-    await db.blobs.put("wide", "x", { contentType: "text/csv" });
-    await db.blobs.put("copy", "x", await db.blobs.stat("wide"));
-    expect(await db.blobs.stat("copy")).toMatchObject({ contentType: "text/csv" });
+  test("a controller or a request passes for its signal", async () => {
+    const [queue, stop] = [client().queue("signals"), new AbortController()];
+    const incoming = Object.assign(Object.create({ signal: stop.signal }) as object, {
+      url: "/",
+      headers: { cookie: "secret" },
+    });
+    for (const options of [incoming, new Request("http://127.0.0.1/", incoming)]) {
+      await queue.push("v", options);
+      expect((await queue.pop({ wait: Infinity }))?.headers).toEqual({});
+    }
+    expect(await queue.retry(stop)).toBe(0);
+    stop.abort();
+    for (const options of [stop, incoming]) {
+      await expect(queue.length(options)).rejects.toThrow("aborted");
+    }
+    await expect(queue.move("other", stop)).rejects.toThrow("aborted");
   });
 
-  test("other harmless mistakes get a warning", async () => {
+  test("a handler with a further parameter gets a warning", async () => {
     const warn = vi.spyOn(console, "warn").mockReturnValue();
     onTestFinished(() => warn.mockRestore());
-    const [db, stop] = [client(), new AbortController()];
-    const queue = db.queue("harmless", { maxAttempts: Infinity });
-    await queue.push("x", { delay: NaN });
+    const [queue, stop] = [client().queue("harmless"), new AbortController()];
+    await queue.push("x");
     await queue.work((_, reason?: string) => stop.abort(reason), stop);
-    expect(await queue.length("SIGTERM" as never)).toMatchObject({ ready: 0, leased: 0 });
-    expect(warn.mock.calls.join()).toMatch(/Infinity.*NaN.*more parameters.*got: String/);
+    expect(warn.mock.calls.join()).toContain("more parameters");
   });
 
   test("null is an absent option", async () => {
@@ -177,10 +195,7 @@ describe("arguments", () => {
     const list = db.list("a/null", { start: none, end: none, limit: none, reverse: none });
     expect((await list.next()).value?.key).toBe("a/null");
     expect((await db.list(none, none).next()).done).toBe(false);
-    const warn = vi.spyOn(console, "warn").mockReturnValue();
-    await db.blobs.put("nulls", "x", { cacheControl: none, sha256: none, ifAbsent: none });
-    expect(String(warn.mock.lastCall)).toContain("ifAbsent: null as false");
-    warn.mockRestore();
+    await db.blobs.put("nulls", "x", { cacheControl: none, sha256: none });
     const blob = await db.blobs.get("nulls", { offset: none, length: none });
     expect(await new Response(blob?.body).text()).toBe("x");
     expect(blob?.cacheControl).not.toBe("null");

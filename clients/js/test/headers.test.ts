@@ -13,33 +13,22 @@ function watchWarnings(): () => string {
   return () => String(warn.mock.calls);
 }
 
-test("headers that are not valid get a warning, as any did in 0.8.0", async () => {
-  const [db, warnings] = [client(), watchWarnings()];
-  const queue = db.queue("wrong headers", { topics: ["wrong headers"] });
+test("headers that are not valid are refused", async () => {
+  const db = client();
   const full = Object.fromEntries(Array.from({ length: 32 }, (_, at) => [at, ""]));
-  const cases = [
-    [new Headers({ a: "b" }), { a: "b" }, ""],
-    [new Map([["a", "b"]]), {}, "must be a plain object"],
-    [{ Cookie: "c" }, { Cookie: "c" }, "has credentials"],
-    ["a=b", {}, "must be a plain object"],
-    [{ number: 1, none: undefined, a: "b" }, { a: "b" }, "must be strings; 'number' is left out"],
-    [{ n: "é".repeat(4096), a: "b" }, { a: "b" }, "8192 bytes"],
-    [{ "": "v", "\0": "v", half: "\ud800" }, {}, ""],
-    [{ ...full, x: "" }, full, ""],
-  ] as [never, object, string][];
-  for (const [headers, kept, warning] of cases) {
-    await queue.push("v", { headers });
-    await db.tx().publish("wrong headers", 1, { headers }).commit();
-    expect([(await queue.pop())?.headers, (await queue.pop())?.headers]).toEqual([kept, kept]);
-    expect(warnings()).toContain(warning);
+  const names = [{ "": "v" }, { "\0": "v" }, { ...full, x: "" }];
+  const values = [1, undefined, "é".repeat(4096), "\ud800"].map((value) => ({ value }));
+  for (const headers of [new Map([["a", "b"]]), "a=b", ...names, ...values] as never[]) {
+    await expect(db.queue("wrong headers").push("v", { headers })).rejects.toThrow(TypeError);
+    expect(() => db.tx().publish("wrong headers", 1, { headers })).toThrow(TypeError);
   }
 });
 
-test("a request that stands for its signal gives a job none of its headers", async () => {
-  const [queue, warnings] = [client().queue("request headers"), watchWarnings()];
-  await queue.push("v", new Request("http://127.0.0.1/", { headers: { cookie: "secret" } }));
-  expect((await queue.pop())?.headers).toEqual({});
-  expect(warnings()).toContain("ignores inherited headers");
+test("credentials in headers get a warning", async () => {
+  const [queue, warnings] = [client().queue("credentials"), watchWarnings()];
+  await queue.push("v", { headers: new Headers({ cookie: "c" }) });
+  expect((await queue.pop())?.headers).toEqual({ cookie: "c" });
+  expect(warnings()).toContain("has credentials");
 });
 
 test("a program's own setting named tracing gets a warning, as it did in 0.8.0", async () => {

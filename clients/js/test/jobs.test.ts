@@ -72,21 +72,6 @@ test("a handler that hangs beyond its timeout commits nothing, and delays no sto
   expect(await queue.length()).toMatchObject({ leased: 0 });
 });
 
-test("the timeout of a client does not limit jobs, if both share their options", async () => {
-  const [stop, onError] = [new AbortController(), vi.fn()];
-  const warn = vi.spyOn(console, "warn").mockReturnValue();
-  onTestFinished(() => warn.mockRestore());
-  const options = { timeout: 0.001, signal: stop.signal, onError };
-  const queue = client().queue("sharing");
-  await queue.push("x");
-  await queue.work(async () => {
-    stop.abort();
-    await setTimeout(10);
-  }, options);
-  expect(onError).not.toHaveBeenCalled();
-  expect(warn.mock.calls.join()).toContain("has no option 'timeout'");
-});
-
 test.concurrent.for(["nack", "postpone"])("no renewal arrives after a %s", async (way) => {
   const [[renewing, onRenewal], [mayPass, pass]] = [latch(), latch()];
   const order: string[] = [];

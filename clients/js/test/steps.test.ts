@@ -422,7 +422,7 @@ test("an error at a stop uses no try and no attempt, since the stop may have cau
 test("a mistake in a signal by key does not pass for an ended job", async () => {
   const { queue } = await pushed();
   await expect(queue.signalByKey("9", "paid", undefined)).rejects.toThrow(TypeError);
-  await expect(queue.signalByKey(undefined as never, "paid")).rejects.toThrow(RangeError);
+  await expect(queue.signalByKey(undefined as never, "paid")).rejects.toThrow(TypeError);
   await expect(queue.signalByKey({ id: 9 } as never, "paid")).rejects.toThrow(TypeError);
 });
 

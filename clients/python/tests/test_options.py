@@ -48,6 +48,14 @@ def test_a_mirror_is_a_mapping(db):
         (lambda db: db.counter("n").take(-1), "negative"),
         (lambda db: db.queue("q").worker(print, concurrency=0), "concurrency"),
         (lambda db: db.tx().check("k"), "exists"),
+        (lambda db: db.blobs.put("k", "v", if_index=None), "if_index"),
+        (lambda db: db.blobs.delete("k", if_index=None), "if_index"),
+        (lambda db: db.cache.touch("k", None), "ttl"),
+        (lambda db: db.tx().cache_touch("k", None), "ttl"),
+        (lambda db: db.tx().move("q", None, ["id"]), "to must"),
+        (lambda db: db.queue("q").move("other", None), "ids"),
+        (lambda db: db.queue("q").retry(None), "ids"),
+        (lambda db: db.publish("t", {7: "ada"}), "keys"),
     ],
 )
 def test_a_wrong_argument_is_named(db, call, message):

@@ -77,9 +77,10 @@ def test_a_batch_from_its_beginning_to_its_deletion(db):
     assert last.result()["value"] == "run" and last("job.batch") is None
     ended = {"state": "sealed", "ended": True, "open": 0, "succeeded": 1, "failed": 2}
     assert db("batches", prefix="r") == [{"name": "run", "then": "final"} | ended]
-    assert batch("batch.failures") == [
-        {"id": first, "value": b"\xff" * 1024, "size": 2000, "error": "dead: no"},
-        {"id": removed("job.id"), "value": "removed", "size": 7, "error": "removed"},
+    fields = "id", "value", "preview", "size", "error"
+    assert [tuple(map(part.get, fields)) for part in batch("batch.failures")] == [
+        (first, None, b"\xff" * 1024, 2000, "dead: no"),
+        (removed("job.id"), "removed", None, 7, "removed"),
     ]
     assert batch.fails("batch.push", "Conflict", queue=jobs, value="late").reason == "ended"
     db("tx", calls=[{"op": "ack", "job": last}, {"op": "batch_delete", "batch": batch}])

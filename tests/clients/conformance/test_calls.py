@@ -9,11 +9,12 @@ import urllib.request
 
 import pytest
 
+from fake_server import NO_LEADER
 from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .proxy import cut_answer, drop_answer, format_head, has, is_any
+from .proxy import cut_answer, drop_answer, format_head, has, is_any, reply
 
 AWKWARD_KEYS = ["a b+c&d=e", "a/../b", "./c", "//", "100%2F?#", "é\u2028😀", 'quote"\\', "a\nb"]
 AWKWARD_VALUES = ["", "\ufeffmark", "é\u2028😀\r\n\0", "null", bytes(range(256)), b"\xed\xa0\x80"]
@@ -462,3 +463,15 @@ def test_a_cas_without_a_ttl_keeps_the_expiry(db):
     db("cache.set", key="k", value="1", ttl=9000)
     db("cache.cas", key="k", old="1", value="2")
     assert db("cache.get", key="k")["ttl"] > 8000
+
+
+@pytest.mark.parametrize("space", ["", "cache."])
+def test_stale_reads_need_no_leader(db, proxy, space):
+    db(f"{space}set", key="price", value="3")
+    proxy.always(lambda request: request.query.get("consistency") != "stale", reply(NO_LEADER))
+    gets = [db.start(f"{space}get", key="price", stale=True) for _ in range(20)]
+    assert {get.result()["value"] for get in gets} == {"3"}
+    assert db(f"{space}get", key="missing", stale=True) is None
+    assert db(f"{space}get_many", keys=["price"], stale=True)[0]["value"] == "3"
+    assert [entry["key"] for entry in db(f"{space}list", prefix="", stale=True)] == ["price"]
+    assert not any(request.calls for request in proxy.requests)

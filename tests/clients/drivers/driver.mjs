@@ -55,11 +55,16 @@ const beginOptions = (a) => ({
   sealAfter: a.seal_after,
   always: a.always,
 });
-const writeOptions = (a) => ({
-  ...pick(a, "ttl", "evict", "exists", "index"),
-  oldValue: a.old_value === undefined ? undefined : valueIn(a.old_value),
-  lock: objects.get(a.lock),
-});
+/** A condition must not be undefined. */
+const given = (options) =>
+  Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
+const writeOptions = (a) =>
+  given({
+    ...pick(a, "ttl", "evict", "exists", "index"),
+    oldValue: a.old_value === undefined ? undefined : valueIn(a.old_value),
+    lock: objects.get(a.lock),
+  });
+const idsOf = (a) => ("ids" in a ? [a.ids] : []);
 
 function errorOut(error) {
   const { name: type, message, reason, call } = error;
@@ -219,14 +224,14 @@ function addCalls(tx, calls) {
 function keyOperations(prefix, keysOf) {
   const operations = {
     async get(keys, a, id) {
-      const entry = await keys.get(a.key, deadline(a));
+      const entry = await keys.get(a.key, { ...deadline(a), stale: a.stale });
       return keep(id, entry, entryOut(entry));
     },
     set: (keys, a) => keys.set(a.key, valueIn(a.value), writeOptions(a)),
     create: (keys, a) => keys.create(a.key, valueIn(a.value), writeOptions(a)),
     cas: (keys, a) => keys.cas(a.key, valueIn(a.old), valueIn(a.value), { ttl: a.ttl }),
     delete: (keys, a) => keys.delete(a.key, writeOptions(a)),
-    get_many: async (keys, a) => (await keys.getMany(a.keys)).map(entryOut),
+    get_many: async (keys, a) => (await keys.getMany(a.keys, pick(a, "stale"))).map(entryOut),
     list: (keys, { prefix, ...options }) => collect(keys.list(prefix, options), entryOut),
     delete_prefix: (keys, a) => keys.deletePrefix(a.prefix, { all: a.all }),
   };
@@ -319,8 +324,8 @@ const OPERATIONS = {
   "queue.runs": (queue) => collect(queue.runs(), runOut),
   "queue.runs_of_job": (queue, a) => collect(queue.runs({ job: a.id ?? undefined }), runOut),
   "queue.oldest_run": (queue) => queue.oldestRun(),
-  "queue.retry": (queue, a) => queue.retry(a.ids),
-  "queue.move": (queue, a) => queue.move(a.to, a.ids),
+  "queue.retry": (queue, a) => queue.retry(...idsOf(a)),
+  "queue.move": (queue, a) => queue.move(a.to, ...idsOf(a)),
   "queue.remove": (queue, a) => queue.remove(a.ids),
   "queue.purge": (queue) => queue.purge(),
   "queue.pause": (queue) => queue.pause(),
@@ -354,7 +359,7 @@ const OPERATIONS = {
   "batch.delete": (batch) => batch.delete(),
   "batch.progress": async (batch) => progressOut(await batch.progress()),
   "batch.parts": (batch) => collect(batch.parts(), (part) => part),
-  "batch.failures": (batch) => collect(batch.failures(), itemOut),
+  "batch.failures": (batch) => collect(batch.failures(), runOut),
   "job.batch": ({ batch }, _, id) => keep(id, batch, batch && { name: batch.name }),
   "job.id": (job) => job.id,
   "job.headers": (job) => job.headers,
@@ -422,7 +427,7 @@ const OPERATIONS = {
       contentDisposition: a.content_disposition,
       cacheControl: a.cache_control,
       sha256: a.sha256 && valueIn(a.sha256),
-      ifAbsent: a.if_absent,
+      ...given({ ifAbsent: a.if_absent, ifIndex: a.if_index }),
     }),
   async "blobs.get"(db, a) {
     const blob = await db.blobs.get(a.key, pick(a, "offset", "length"));
@@ -430,7 +435,7 @@ const OPERATIONS = {
     return recordOut(blob);
   },
   "blobs.stat": async (db, a) => recordOut(await db.blobs.stat(a.key)),
-  "blobs.delete": (db, a) => db.blobs.delete(a.key, { ifIndex: a.if_index }),
+  "blobs.delete": (db, a) => db.blobs.delete(a.key, given({ ifIndex: a.if_index })),
   "blobs.list": (db, a) => collect(db.blobs.list(a.prefix), recordOut),
   "blobs.url": (db, a) => db.blobs.url(a.key, a.token),
 

@@ -28,7 +28,8 @@ func (r request) batch(batch *insi.JobBatch, op string) (any, error) {
 		})
 	case "failures":
 		return collect(batch.Failures(r.ctx), func(part insi.BatchFailure) any {
-			return object{"id": part.ID, "value": value(part.Value), "size": part.Size, "error": part.Error}
+			return object{"id": part.ID, "value": value(part.Value), "preview": value(part.Preview),
+				"size": part.Size, "error": part.Error}
 		})
 	}
 	return unknown(op)

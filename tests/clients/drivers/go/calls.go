@@ -60,6 +60,8 @@ func (r request) run(on int64, op string) (any, error) {
 		return r.space(kept[*insi.Client](on), kind, cmp.Or(call, op))
 	case call == "":
 		return r.client(kept[*insi.Client](on), op)
+	case op == "cache.get" && r.Stale:
+		return r.entry(kept[*insi.Client](on).Stale().Cache().Get(r.ctx, r.Key))
 	case kind == "cache":
 		return r.cache(kept[*insi.Client](on).Cache(), call)
 	case kind == "counter":
@@ -193,6 +195,9 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 		err := db.Call(ctx, r.Path, body, &result)
 		return result, err
 	case "get":
+		if r.Stale {
+			return r.entry(db.Stale().Get(ctx, r.Key))
+		}
 		return r.entry(db.Get(ctx, r.Key))
 	case "set":
 		if conditions := r.conditions(); conditions != nil {
@@ -318,26 +323,34 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 	return unknown(op)
 }
 
-type space interface {
+type reader interface {
 	GetMany(context.Context, ...string) ([]insi.Entry, error)
 	List(context.Context, string, insi.ListOptions) iter.Seq2[insi.Entry, error]
+}
+
+type space interface {
+	reader
 	DeletePrefix(context.Context, string) (int, error)
 	DeleteAll(context.Context) (int, error)
 }
 
 func (r request) space(db *insi.Client, kind, op string) (any, error) {
 	keys := map[string]space{op: db, "cache": db.Cache(), "counters": db.Counters()}[kind]
+	var reads reader = keys
+	if r.Stale {
+		reads = map[string]reader{op: db.Stale(), "cache": db.Stale().Cache()}[kind]
+	}
 	switch op {
 	case "list":
 		options := insi.ListOptions{Start: r.Start, End: r.End, Reverse: r.Reverse, Limit: r.Limit}
-		return collect(keys.List(r.ctx, r.Prefix, options), showEntry)
+		return collect(reads.List(r.ctx, r.Prefix, options), showEntry)
 	case "delete_prefix":
 		if r.All {
 			return keys.DeleteAll(r.ctx)
 		}
 		return keys.DeletePrefix(r.ctx, r.Prefix)
 	}
-	entries, err := keys.GetMany(r.ctx, r.Keys...)
+	entries, err := reads.GetMany(r.ctx, r.Keys...)
 	shown := make([]any, len(entries))
 	for i, entry := range entries {
 		if entry.Exists() {

@@ -98,7 +98,8 @@ class Request:
 
     @property
     def fits_pipeline(self) -> bool:
-        is_special = self.streams or self.path.startswith(_ALONE)
+        is_stale = "consistency=stale" in self.path  # the other calls may wait for a leader
+        is_special = self.streams or is_stale or self.path.startswith(_ALONE)
         is_small = len(self.path) + len(self.body or b"") <= MAX_ITEM_BYTES
         return is_small and self.is_idempotent and not is_special
 
