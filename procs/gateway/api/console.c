@@ -25,6 +25,7 @@
     X(editor, js, CONSOLE_SCRIPT)                                                                  \
     X(events, js, CONSOLE_SCRIPT)                                                                  \
     X(fields, js, CONSOLE_SCRIPT)                                                                  \
+    X(find, js, CONSOLE_SCRIPT)                                                                    \
     X(format, js, CONSOLE_SCRIPT)                                                                  \
     X(job, js, CONSOLE_SCRIPT)                                                                     \
     X(job_actions, js, CONSOLE_SCRIPT)                                                             \
@@ -48,7 +49,8 @@
     X(tree, js, CONSOLE_SCRIPT)                                                                    \
     X(usage, js, CONSOLE_SCRIPT)                                                                   \
     X(values, js, CONSOLE_SCRIPT)                                                                  \
-    X(view, js, CONSOLE_SCRIPT)
+    X(view, js, CONSOLE_SCRIPT)                                                                    \
+    X(workers, js, CONSOLE_SCRIPT)
 
 /* The assembler includes each file as a string, so the build generates no source. */
 #define X(name, extension, type)                                                                   \

@@ -8,7 +8,7 @@ import {
 } from "./dom.js";
 import * as format from "./format.js";
 import { errorCell } from "./job_cells.js";
-import { batchLink, queueLink } from "./jobs.js";
+import { batchLink, jobLink, queueLink } from "./jobs.js";
 import { List, noneWith, PAGE_ROWS, prefixOf, searchableList } from "./list.js";
 import { address, go } from "./route.js";
 import { Heading } from "./view.js";
@@ -20,7 +20,7 @@ import { Heading } from "./view.js";
 /**
  * An item of /queue/batch/list. It has no `then` if that is outside the token's prefix.
  * @typedef {{key: string, then?: string, state: keyof typeof STATES, ended: boolean,
- *   ended_ago?: number, open: number, succeeded: number, failed: number}} Batch
+ *   ended_ago?: number, open: number, succeeded: number, failed: number, parent?: string}} Batch
  */
 
 const KEPT_FAILURES = 10000;
@@ -54,13 +54,14 @@ function progressBar({ key, ended, open, succeeded, failed }) {
     muted(`${percent}%`));
 }
 
-/** @param {Context} context @param {string} key */
-function cancelBatch(context, key) {
+/** @param {Context} context @param {Batch} batch */
+function cancelBatch(context, { key, parent }) {
+  const end = parent ? "Their parent continues."
+    : "The final job becomes a dead letter, unless the batch was begun with “always”.";
   ask(context, {
     title: "Cancel this batch?",
     body: [paragraph("This removes the open parts of ", code(key), ", also running ones. " +
-      "They count as failed. The final job becomes a dead letter, unless the batch was begun " +
-      "with “always”. It cannot be undone.")],
+      `They count as failed. ${end} It cannot be undone.`)],
     verb: "Cancel batch",
     refusal: "Let it run",
     destroys: true,
@@ -116,11 +117,12 @@ function batchView(context, key) {
   }
 
   function above() {
-    const { state, ended, open, succeeded, failed, then } = batch;
+    const { state, ended, open, succeeded, failed, then, parent } = batch;
     heading.offer(...(context.mayWrite ? [
       ...(mayCancel(batch) && !isForeign
-        ? [button("Cancel", () => cancelBatch(context, key), "danger")] : []),
-      ...(ended ? [button("Delete batch", () => deleteBatch(context, key), "danger")] : []),
+        ? [button("Cancel", () => cancelBatch(context, batch), "danger")] : []),
+      ...(ended && !parent // A parent still needs the results, and deletes them itself.
+        ? [button("Delete batch", () => deleteBatch(context, key), "danger")] : []),
     ] : []));
     const notes = [
       STATES[state].note,
@@ -137,7 +139,8 @@ function batchView(context, key) {
         Succeeded: format.count(succeeded),
         Failed: format.count(failed),
         ...(ended && { Ended: endedAgo(batch) }),
-        ...(then && { "Final job in": queueLink(then) }),
+        ...(then &&
+          (parent ? { Parent: jobLink(then, parent) } : { "Final job in": queueLink(then) })),
       }),
       html("nav", { "class": "tabs", "aria-label": "Parts", "data-key": "tabs" },
         tabLink(address("batches", { key }), !showsOpen, failed > KEPT_FAILURES
@@ -148,7 +151,7 @@ function batchView(context, key) {
 
   /** @type {import("./dom.js").Column<OpenPart & Failure>[]} */
   const columns = showsOpen ? [
-    ["Job", ({ queue, job }) => link(address("queues", { key: queue, job }), code(job)), "id"],
+    ["Job", ({ queue, job }) => jobLink(queue, job), "id"],
     ["Queue", ({ queue }) => queueLink(queue), "wide"],
   ] : [
     ["Job", ({ job = "" }) => code(job), "id"],
@@ -175,7 +178,7 @@ export function batchesView(context) {
   ];
   if (context.mayWrite) {
     columns.push(["Actions", (batch) => (mayCancel(batch) ? buttons(button("Cancel",
-      () => cancelBatch(context, batch.key), "quiet danger", batch.key)) : ""), "actions"]);
+      () => cancelBatch(context, batch), "quiet danger", batch.key)) : ""), "actions"]);
   }
   const nothing = noneWith("batches", prefixOf(context));
   return [new Heading("Batches").element,

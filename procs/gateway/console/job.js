@@ -6,13 +6,13 @@ import { button, card, code, empty, hint, html, link, table, tiles } from "./dom
 import * as format from "./format.js";
 import { moveJobs, removeJobs, retryJobs, runNow } from "./job_actions.js";
 import { membersOf, nameOf, wholeError } from "./job_cells.js";
-import { batchLink, orderKeyLink, queueLink, TABS } from "./jobs.js";
+import { batchLink, jobLink, orderKeyLink, queueLink, TABS } from "./jobs.js";
 import { Journal } from "./journal.js";
 import { findQueue } from "./queue_actions.js";
 import { holdOf } from "./queue_activity.js";
 import { address, go } from "./route.js";
 import {
-  loadRuns, loadRunsOfJob, mayRunAgain, outcomeOf, runAgain, runsCard, runsNote,
+  loadRuns, loadRunsOfJob, mayRunAgain, outcomeOf, outcomeText, runAgain, runsCard, runsNote,
 } from "./runs.js";
 import { Heading, Live } from "./view.js";
 
@@ -67,6 +67,10 @@ async function trace(context, queue, job, from) {
   return { origins };
 }
 
+/** @param {Job} job @param {Job} [before] the same job, as it was last seen */
+const hasRestarted = ({ age = 0, bytes }, before) =>
+  before && (bytes !== before.bytes || age < (before.age ?? 0));
+
 /** @param {Record<string, string>} headers */
 const headersCard = (headers) => card("Headers", table(Object.entries(headers),
   [["Name", ([name]) => code(name), "wide"], ["Text", ([, text]) => code(text), "wide"]]));
@@ -94,7 +98,7 @@ export function jobView(context, key, id) {
   const open = (place) => context.signal.aborted || go(address("queues", place));
   /** @type {Trace | undefined} It takes several requests, so it lasts until the job moves. */
   let elsewhere;
-  /** @type {Node | undefined} The value of a job never changes, so it is loaded once. */
+  /** @type {Node | undefined} Only a restart changes the value, so it is kept until then. */
   let valueCard;
   /** @type {Node[]} Its headers come with the value. */
   let headerCards = [];
@@ -104,7 +108,7 @@ export function jobView(context, key, id) {
   let previewCard;
   /** @type {Node | undefined} */
   let resultCard;
-  const journal = new Journal(context, key, id);
+  let journal = new Journal(context, key, id);
 
   /** @param {Partial<Job> & {preview?: string}} item the job, or one of its runs */
   function noteValue(item) {
@@ -119,6 +123,7 @@ export function jobView(context, key, id) {
     }
   }
 
+  /** @returns {Promise<{queue: Queue, job?: Job, runs: Runs & {key: string}}>} */
   async function load() {
     const queue = await findQueue(context, key);
     if (!queue) throw new Error("This queue does not exist.");
@@ -128,8 +133,13 @@ export function jobView(context, key, id) {
         if (!hasStatus(error, 400)) throw error;
         throw new Error("No job can have this id. Check that you have copied all of it.");
       });
+    if (job && hasRestarted(job, jobs.items[0])) {
+      [valueCard, jobs.items, journal] = [undefined, [], new Journal(context, key, id)];
+      return load();
+    }
     const runs = await loadRunsOfJob(context, queue, id, job?.from);
     if (job) await journal.follow(job);
+    else journal.recall(runs.data[0] ?? {});
     if (job) jobs.items = [{ ...jobs.items[0], ...job }];
     for (const item of [job ?? {}, ...runs.data]) if (!valueCard) noteValue(item);
     if (!job) resultCard ??= await loadResult(context, key, id);
@@ -178,14 +188,16 @@ export function jobView(context, key, id) {
       ...(name ? [html("h2", { class: "name" }, code(name))] : []),
       hint(...whereabouts(queue, last)),
       tiles({
-        "Last outcome": outcomeOf(last),
+        "Last outcome": outcomeText(last),
         "Ended": `${format.span(last.ended_ago)} ago`,
         ...(last.order_key &&
           { "Order key": orderKeyLink({ key, order_key: last.order_key }) }),
+        ...(last.fair_key && { "Fair key": code(last.fair_key) }),
         ...(last.priority && { Priority: format.count(last.priority) }),
         "Age": format.span(last.age),
         "Size": format.several(last.bytes, "byte"),
       }),
+      ...journal.cards,
       runsCard(context, id, runs),
       ...results,
       ...[valueCard ?? previewCard ?? []].flat(),
@@ -222,7 +234,11 @@ export function jobView(context, key, id) {
         ...(job.unique && { "Unique name": code(job.unique) }),
         ...(job.order_key &&
           { "Order key": orderKeyLink({ key, order_key: job.order_key }) }),
+        ...(job.fair_key && { "Fair key": code(job.fair_key) }),
         ...(job.batch && { Batch: batchLink(job.batch) }),
+        ...(job.parent && { Parent: jobLink(job.parent.queue, job.parent.job) }),
+        ...(job.children &&
+          { Children: link(address("batches", { key: job.children, state: "open" }), "Show") }),
         ...(job.priority && { Priority: format.count(job.priority) }),
         Attempts: format.count(job.attempts),
         Age: format.span(job.age),

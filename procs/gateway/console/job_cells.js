@@ -13,6 +13,7 @@ import { jsonFault } from "./json.js";
 const ERROR_CHARACTERS = 120;
 const NAMING_MEMBERS = ["task", "topic"];
 const FIRST_MEMBER = /^\{"\w+": ?"([^"]*)",/;
+const STEP_LINE = /\nIn step '(.*)'$/m;
 const NAME_CHARACTERS = 120;
 const KEY_CHARACTERS = 40;
 const PARSED_CHARACTERS = 64 * 1024;
@@ -41,6 +42,12 @@ export function nameOf(members) {
   return name && format.clip(name, NAME_CHARACTERS);
 }
 
+/**
+ * The libraries name the step whose error has ended an attempt.
+ * @param {string} [error]
+ */
+export const stepOf = (error = "") => STEP_LINE.exec(error)?.[1];
+
 /** @param {string} error */
 export const wholeError = (error) => html("pre", { class: "error" }, error);
 
@@ -52,10 +59,12 @@ export const wholeError = (error) => html("pre", { class: "error" }, error);
  */
 function summaryOf(error) {
   const [first, ...others] = error.trim().split(/\r?\n/);
+  const step = stepOf(error);
   const endsWithStack = others.some((line) => line.startsWith("Caused by: ")) ||
     /^[ \t]/.test(others.at(-1) ?? "") || /^\t.*\.go:\d+$/.test(others.at(-2) ?? "");
-  return [first, ...(endsWithStack ? [] : others.slice(-1))]
-    .map((line) => format.visible(format.clip(line, ERROR_CHARACTERS))).join(" … ");
+  const lines = step ? [`In step '${shortName(step)}': ${first}`]
+    : [first, ...(endsWithStack ? [] : others.slice(-1))];
+  return lines.map((line) => format.visible(format.clip(line, ERROR_CHARACTERS))).join(" … ");
 }
 
 /**

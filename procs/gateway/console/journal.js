@@ -5,7 +5,7 @@ import { ask, show } from "./dialog.js";
 import { badge, button, code, hint, html, muted, paragraph, table, update } from "./dom.js";
 import { field, input, VERBATIM } from "./fields.js";
 import * as format from "./format.js";
-import { errorCell, jobsTable } from "./job_cells.js";
+import { errorCell, jobsTable, stepOf } from "./job_cells.js";
 import { jsonFault } from "./json.js";
 import { PAGE_ROWS } from "./list.js";
 
@@ -13,50 +13,66 @@ import { PAGE_ROWS } from "./list.js";
 /** @typedef {import("./jobs.js").Job} Job */
 
 /**
- * An entry as the server has it. Its value is a text of JSON.
- * @typedef {{step?: string, signal?: string, unique?: string, value: string}} Stored
+ * An entry as the server has it. Its value is a text of JSON, which a run keeps only of errors.
+ * @typedef {{step?: string, signal?: string, unique?: string, value?: string, start?: boolean,
+ *   unread?: boolean}} Stored
  */
 
 /**
  * The libraries store their sleeps, waits and timeouts as steps. A wait and its timeout have a
  * `number`, which counts the waits for that signal. A sleep and a wait have an `end`.
- * The `value` of a failure is a step's error. A failure with a `number` was only that try.
- * @typedef {{kind: "step" | "failure" | "signal" | "sleep" | "wait" | "timeout", name: string,
- *   value: string, unique?: string, number?: number, end?: Date}} Entry
+ * The `value` of a failure is a step's error. A failure with a `number` was only that try. An entry
+ * of the kind "error" is not stored: its step has ended the job's last attempt.
+ * @typedef {{kind: keyof typeof BADGES, name: string, value?: string, unique?: string,
+ *   number?: number, end?: Date, isMessage?: boolean, unread?: boolean}} Entry
  */
 
 const SKIP = "#skip";
+const CANCEL = "#cancel";
 const VALUE_CHARACTERS = 120;
 const LAST_END_MS = Date.UTC(9999, 0);
 
-/** @type {Record<Entry["kind"], "good" | "info" | "warn" | "bad">} */
-const BADGES = {
-  step: "good", failure: "bad", signal: "info", sleep: "info", wait: "info", timeout: "warn",
-};
+const BADGES = /** @type {const} */ ({
+  step: "good", failure: "bad", error: "bad", signal: "info", sleep: "info", wait: "info",
+  call: "info", timeout: "warn", cancelled: "warn",
+});
 
 /**
- * The libraries store an error as a JSON string.
+ * The libraries store an error as a JSON string, or for a call as the `text` of an object.
  * @param {string} value @returns {string}
  */
-const errorOf = (value) => (/^\s*"/.test(value) && !jsonFault(value) ? JSON.parse(value) : value);
+function errorOf(value = "") {
+  const error = jsonFault(value) ? undefined : JSON.parse(value);
+  return [error, error?.text].find((text) => typeof text === "string") ?? value;
+}
 
 /** @param {Stored} stored @returns {Entry} */
-function parse({ step = "", signal, unique, value }) {
-  if (signal !== undefined) return { kind: "signal", name: signal, unique, value };
-  if (step.startsWith("#failed ")) {
-    return { kind: "failure", name: step.slice(8), value: errorOf(value) };
+function parse({ step = "", signal, unique, value, start, unread }) {
+  if (signal !== undefined) {
+    return { kind: "signal", name: signal, unique, value, isMessage: start, unread };
   }
+  const [, word, subject] = /^#(failed|sleep|call|cancelled) (.*)$/s.exec(step) ?? [];
+  if (word === "failed") return { kind: "failure", name: subject, value: errorOf(value) };
+  if (word === "call") return { kind: word, name: subject, value };
+  if (word === "cancelled") return { kind: word, name: parse({ step: subject }).name };
   const [, kind, digits, name] = /^#(wait|timeout|try) (\d+) (.*)$/s.exec(step) ?? [];
   const number = Number(digits);
   if (kind === "try") return { kind: "failure", name, number, value: errorOf(value) };
-  if (kind === "timeout") return { kind, name, number, value };
-  if (/^\d+$/.test(value)) {
-    const end = new Date(Math.min(Number(value), LAST_END_MS));
-    if (kind === "wait") return { kind, name, number, value, end };
-    if (step.startsWith("#sleep ")) return { kind: "sleep", name: step.slice(7), value, end };
+  if (kind === "timeout") return { kind, name, number };
+  if (value === undefined || /^\d+$/.test(value)) {
+    const end = value ? new Date(Math.min(Number(value), LAST_END_MS)) : undefined;
+    if (kind === "wait") return { kind, name, number, end };
+    if (word === "sleep") return { kind: word, name: subject, end };
   }
   return { kind: "step", name: step, value };
 }
+
+/**
+ * Counts the steps that have failed for good, after which the handler has continued.
+ * @param {Stored[]} journal
+ */
+export const failedSteps = (journal = []) =>
+  journal.filter(({ step }) => step?.startsWith("#failed ")).length;
 
 /**
  * Returns the last sleep or wait, unless it has ended. Each wait for a signal takes either one such
@@ -68,7 +84,8 @@ function openPause(entries) {
   let pause;
   for (const entry of entries) {
     if (entry.end) pause = entry;
-    else if (entry.kind === "signal" && entry.name === SKIP) pause = undefined;
+    else if (entry.kind === "cancelled") pause = undefined;
+    else if (entry.kind === "signal" && [SKIP, CANCEL].includes(entry.name)) pause = undefined;
   }
   if (!pause?.end || pause.end.getTime() <= Date.now()) return undefined;
   const { name: awaited, number = Infinity } = pause;
@@ -81,16 +98,17 @@ function openPause(entries) {
 const until = (end) => ["until ", html("time", {}, format.second(end))];
 
 /** @param {Entry} entry */
-function badgeOf({ kind, number }) {
+function badgeOf({ kind, number, isMessage, unread }) {
   const failure = number === undefined ? "failed for good" : `try ${number} failed`;
-  return badge(kind === "failure" ? failure : kind, BADGES[kind]);
+  const label = { failure, error: "failed" }[String(kind)] ?? (isMessage ? "message" : kind);
+  return unread ? badge(`unread ${label}`, "warn") : badge(label, BADGES[kind]);
 }
 
 /** @param {Context} context @param {Entry} entry */
 function valueCell(context, { kind, name, value, end }) {
   if (end) return html("span", {}, ...until(end));
-  if (kind === "timeout") return format.NONE;
-  if (kind === "failure") return errorCell(context, { error: value }, "a step");
+  if (value === undefined) return format.NONE;
+  if (BADGES[kind] === "bad") return errorCell(context, { error: value }, "a step");
   if (value.length <= VALUE_CHARACTERS) return code(value);
   const open = () => show(context, kind === "step" ? "Result of a step" : "Data of a signal", [
     paragraph(code(name)), viewer("Value", `${kind}.json`, contentOf({ value }), context.signal),
@@ -105,7 +123,7 @@ function valueCell(context, { kind, name, value, end }) {
 const adviceFor = (data) => (/^["[{]/.test(data) ? undefined
   : `Write true or false, or a text in quotes: ${JSON.stringify(format.clip(data, 40))}.`);
 
-/** The journal of the job on a page. It may have 4 MiB, so it is loaded only when it has grown. */
+/** The journal of the job on a page. It may have 40 MiB, so it is loaded only after a change. */
 export class Journal {
   #context;
   #key;
@@ -113,6 +131,8 @@ export class Journal {
   #bytes = 0;
   /** @type {Entry[]} */
   #entries = [];
+  /** @type {Entry[]} */
+  #errors = [];
   #showsAll = false;
   #card = html("section", { "class": "card", "data-key": "journal" });
 
@@ -124,18 +144,30 @@ export class Journal {
   }
 
   /** @param {Job} job as it was just listed */
-  async follow({ journal_bytes = 0 }) {
-    if (journal_bytes <= this.#bytes) return;
-    const job = await this.#load(true);
-    if (!job?.journal) return; // It has just left.
-    this.#bytes = job.journal_bytes ?? 0;
-    this.#entries = job.journal.map(parse);
+  async follow({ journal_bytes = 0, from, error }) {
+    const isChanged = journal_bytes !== this.#bytes;
+    if (isChanged) {
+      const job = await this.#load(true);
+      if (!job) return; // It has just left.
+      this.#bytes = job.journal_bytes ?? 0;
+      this.#entries = job.journal?.map(parse) ?? [];
+    }
+    const before = this.#errors[0]?.value;
+    this.#noteError(from && error);
+    if (isChanged || this.#errors[0]?.value !== before) this.#drawCard();
+  }
+
+  /** @param {{journal?: Stored[], error?: string}} run the last one of a job that has left */
+  recall({ journal = [], error }) {
+    this.#bytes = 0;
+    this.#entries = journal.map(parse);
+    this.#noteError(error);
     this.#drawCard();
   }
 
   /** Its card, unless it is empty. */
   get cards() {
-    return this.#entries.length > 0 ? [this.#card] : [];
+    return this.#entries.length + this.#errors.length > 0 ? [this.#card] : [];
   }
 
   /**
@@ -177,7 +209,7 @@ export class Journal {
         const fault = jsonFault(data.value);
         if (fault) throw new Error(`“Data” must be JSON. ${adviceFor(data.value.trim()) ?? fault}`);
         // If somebody else has answered this wait, the signal would answer the next one.
-        if (pause && ((await this.#load(false))?.journal_bytes ?? 0) > seenBytes) {
+        if (pause && ((await this.#load(false))?.journal_bytes ?? 0) !== seenBytes) {
           throw new Error("The job's journal has changed since you opened this form. Close it, " +
             "and check whether the job still needs the signal.");
         }
@@ -194,8 +226,14 @@ export class Journal {
     return (await this.#context.client.get("/queue/items", query)).data[0];
   }
 
+  /** @param {string} [error] of a dead letter */
+  #noteError(error) {
+    const name = stepOf(error);
+    this.#errors = name ? [{ kind: "error", name, value: error }] : [];
+  }
+
   #drawCard() {
-    const all = this.#entries;
+    const all = [...this.#entries, ...this.#errors];
     const first = this.#showsAll ? 0 : Math.max(all.length - PAGE_ROWS, 0);
     const rows = all.map((entry, place) => ({ ...entry, place })).slice(first);
     /** @type {import("./dom.js").Column<Entry>[]} */
@@ -212,8 +250,9 @@ export class Journal {
       this.#drawCard();
     };
     const more = button(`Show all ${format.count(all.length)} entries`, showAll);
+    const extent = this.#bytes ? format.bytes(this.#bytes) : "The newest entries, without results";
     update(this.#card,
-      html("div", { class: "bar" }, html("h2", {}, "Journal"), muted(format.bytes(this.#bytes)),
+      html("div", { class: "bar" }, html("h2", {}, "Journal"), muted(extent),
         ...(first > 0 ? [more] : [])),
       table(rows, columns, ({ place }) => String(place)));
   }

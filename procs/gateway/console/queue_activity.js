@@ -1,8 +1,9 @@
 // queue_activity.js - what queues are doing: rates from their counters, and the charts of one.
 
 import { Chart } from "./chart.js";
-import { badge, html } from "./dom.js";
+import { badge, html, link } from "./dom.js";
 import * as format from "./format.js";
+import { address } from "./route.js";
 
 /** @typedef {import("./queue_actions.js").Queue} Queue */
 /** @typedef {"completed" | "failed"} Counter */
@@ -40,7 +41,7 @@ export class Rates {
 export const lastCompleted = ({ last_completed }) =>
   (last_completed === undefined ? format.NONE : `${format.span(last_completed)} ago`);
 
-/** @param {Queue} queue */
+/** @param {Partial<Queue>} queue */
 export const rateLimit = ({ rate_limit, rate_per }) =>
   `${format.count(rate_limit)} per ${format.seconds(rate_per)}`;
 
@@ -78,8 +79,9 @@ export function holdOf(queue) {
  */
 export function workers(queue) {
   const { waiting = 0, leased, last_completed = Infinity, length, oldest = 0, holdsDead } = queue;
-  if (waiting > 0) return `${format.count(waiting)} waiting`;
-  if (leased > 0 || last_completed < QUIET_SECONDS) return "all busy";
+  const place = address("queues", { key: queue.key, state: "workers" });
+  if (waiting > 0) return link(place, `${format.count(waiting)} waiting`);
+  if (leased > 0 || last_completed < QUIET_SECONDS) return link(place, "all busy");
   const isNeglected = length > 0 && oldest > QUIET_SECONDS && !holdsDead && !holdOf(queue);
   return isNeglected ? badge("none", "warn") : "none";
 }

@@ -1,14 +1,16 @@
 // queues.js - the view of all queues.
 
 import { badge, button, code, html, link, muted } from "./dom.js";
+import { findView } from "./find.js";
 import * as format from "./format.js";
 import { jobView } from "./job.js";
 import { queueLink, queueView } from "./jobs.js";
 import { noneWith, prefixOf, searchableList } from "./list.js";
 import { createQueue } from "./queue_actions.js";
 import { holdOf, lastCompleted, Rates, workers } from "./queue_activity.js";
-import { address } from "./route.js";
+import { address, go } from "./route.js";
 import { Heading } from "./view.js";
+import { workersView } from "./workers.js";
 
 /** @typedef {import("./queue_actions.js").Queue & {holdsDead?: boolean}} Queue */
 
@@ -75,10 +77,13 @@ const columns = (rates) => [
 
 /** @param {import("./view.js").Context} context */
 export function queuesView(context) {
-  const { key, job } = context.params;
-  if (key) return job ? jobView(context, key, job) : queueView(context, key);
+  const { key, job, state, prefix } = context.params;
+  if (key && job) return jobView(context, key, job);
+  if (key) return state === "workers" ? workersView(context, key) : queueView(context, key);
+  if (state === "all") return findView(context);
   const heading = new Heading("Queues");
-  if (context.mayWrite) heading.offer(button("New queue", () => createQueue(context), "primary"));
+  heading.offer(button("Find a job", () => go(address("queues", { state: "all", prefix }))),
+    ...(context.mayWrite ? [button("New queue", () => createQueue(context), "primary")] : []));
   const nothing = noneWith("queues", prefixOf(context));
   const rates = new Rates();
   const list = searchableList(context, "/queue/list", nothing, columns(rates), (queues) => {

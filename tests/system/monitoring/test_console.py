@@ -834,7 +834,7 @@ def test_jobs_are_shown_by_state_and_a_refresh_keeps_focus_and_choice(console, a
     console.wait_column("Job", jobs[2:])
     focused = "[document.activeElement.ariaLabel, document.activeElement.checked]"
     assert console.run(focused) == [f"Choose {jobs[2]}", True]
-    console.fill("Job id", jobs[3])
+    console.fill("Job", jobs[3])
     console.press("Enter")
     console.wait_text("x" * 5000, "pre")
     assert console.facts()["State"] == "ready"
@@ -883,7 +883,7 @@ def test_jobs_are_found_by_their_text(console, api, token):
     expect(api.post("/transaction", {"do": calls}), 200)
     console.sign_in(token)
     console.visit("queues", key="mail")
-    console.fill("Job id", "ada@example.org")
+    console.fill("Job", "ada@example.org")
     console.press("Enter")
     console.wait_column("Value", ["to Ada@example.org"])
     console.wait_text("Searched 302 jobs of this tab for “ada@example.org”.")
@@ -894,11 +894,11 @@ def test_jobs_are_found_by_their_text(console, api, token):
     console.wait(lambda: len(console.rows()) == 2, "the escaped and the binary name")
     console.click("Dead letters 2")
     console.wait_text("No job of this tab has this text")
-    console.fill("Job id", "cannot eve")
+    console.fill("Job", "cannot eve")
     console.press("Enter")
     console.wait_column("Value", ["eve"])
     assert not {"Retry all", "Purge dead letters"} & set(console.buttons())
-    console.fill("Job id", console.column("Job")[0][:-1])
+    console.fill("Job", console.column("Job")[0][:-1])
     console.press("Enter")
     console.wait_text("No job can have this id.")
 
@@ -1058,7 +1058,7 @@ def test_an_order_key_leads_to_its_jobs_and_their_consumer(console, api, token):
     console.wait_column("State", ["leased", "blocked"])
     console.wait_row(Value="first", Consumer="web-1:4711:0a1b2c3d")
     assert not {"Purge", "Move all"} & set(console.buttons())
-    console.fill("Or order key", "bob")
+    console.fill("Job", "bob")
     console.click("Find")
     console.wait_column("Value", ["other"])
 

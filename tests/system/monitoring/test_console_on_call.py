@@ -173,3 +173,48 @@ def test_root_follows_the_sign_in_page_and_tells_two_tenants_apart(console, root
     console.wait_text("never used")
     console.click(f"Open twin {scopes[1]}")
     console.wait_text(f"You work as the tenant twin {scopes[1]}")
+
+
+def test_find_takes_a_pasted_key_of_any_kind_on_a_phone(console, api, mail):
+    expect(api.push("mail", "later", order_key="4711", delay=600), 200)
+    expect(api.push("mail", "named", unique="digest-7"), 200)
+    expect(api.push("mail", "fair", fair_key="shop-7"), 200)
+    console.use_screen(PHONE)
+    console.visit("queues", key="mail")
+    for text, values in ("-7", ["named", "fair"]), ("4711 ", ["later"]):
+        console.fill("Job", text)
+        console.click("Find")
+        console.wait(lambda values=values: sorted(console.column("Value")) == sorted(values), text)
+    assert console.run(TOO_WIDE) == []
+
+
+def test_find_searches_all_queues_and_their_runs_page_by_page(console, api, mail):
+    expect(api.queue_new("refunds", lease=600, keep_runs=600), 200)
+    expect(api.push("refunds", "refund", order_key="4711"), 200)
+    complete(api, "refunds")
+    bury(api, "mail", {"value": "letter 4711"})
+    expect(api.push("mail", "order 4711", delay=600), 200)
+    expect(api.push("mail", "other"), 200)
+    console.visit("queues")
+    console.click("Find a job")
+    console.fill("Job", " 4711")
+    console.click("Find")
+    console.wait_column("State", ["completed", "dead letter", "delayed"])
+    assert console.column("Queue") == ["refunds", "failed", "mail"]
+    console.wait_text("not known in 1 queue without “Keep runs”, such as mail.")
+
+    bury(api, "mail", *[{"value": "letter 4711"}] * 50)
+    console.click("Refresh")
+    console.wait_column("State", ["dead letter"] * 50)
+    console.click("Next")
+    console.wait_column("State", ["completed", "dead letter", "delayed"])
+    console.use_screen(PHONE)
+    assert console.run(TOO_WIDE) == []
+
+
+def test_a_queue_links_to_its_workers(console, api, mail):
+    expect(api.push("mail", "welcome"), 200)
+    expect(api.pop("mail", consumer="web-1"), 200)
+    console.visit("queues", key="mail")
+    console.click("all busy")
+    console.wait_row(Consumer="web-1", Leased="1", Waiting="0")

@@ -2,6 +2,7 @@
 
 import pytest
 
+from harness import batches
 from harness.client import expect
 from harness.console import MARKUP, PHONE, TOO_WIDE
 from harness.waiting_jobs import begin, item, pause, send, signal, step, suspend
@@ -153,3 +154,53 @@ def test_a_reader_sees_the_journal_but_cannot_send(console, api):
     console.visit("queues", key="orders", job=job)
     console.wait_row(Name="approved", Entry="wait")
     assert console.buttons() == ["Download"]
+
+
+def test_a_past_run_shows_which_step_has_failed_and_what_was_undone(console, api, orders):
+    journal = [signal("upgrade"), step("flight", "secret"), step("#sleep nap", 1000)]
+    journal += [step("#cancelled #sleep nap"), step("#failed hotel", "no room"), step("undo")]
+    job = expect(api.push("orders", "trip", journal=journal), 200).json["job"]
+    expect(api.ack("orders", api.pop("orders").json["id"]), 200)
+    console.visit("queues", key="orders", state="runs", only="failures")
+    console.wait_column("Outcome", ["completed, 1 step failed"])
+    console.click(job)
+    console.wait_column("Name", ["upgrade", "flight", "nap", "nap", "hotel", "undo"])
+    kinds = ["unread signal", "step", "sleep", "cancelled", "failed for good", "step"]
+    assert console.column("Entry") == kinds
+    console.wait_row(Name="hotel", Value="no room")
+    assert console.facts()["Last outcome"] == "completed, 1 step failed"
+
+
+def test_a_dead_letter_names_the_step_that_has_failed(console, api, orders):
+    job = expect(api.push("orders", "trip", journal=[step("flight")]), 200).json["job"]
+    error = f"StepFailed: no room\n  at hotel\nIn step '{MARKUP[:20]}'"
+    expect(api.nack("orders", api.pop("orders").json["id"], error=error), 200)
+    console.visit("queues", key="orders", state="dead")
+    console.wait_column("Error", [f"In step '{MARKUP[:20]}': StepFailed: no room"])
+    console.click(job)
+    console.wait_row(Name=MARKUP[:20], Entry="failed")
+
+
+def test_a_page_follows_the_restart_of_its_job(console, api, orders):
+    message = {"key": "orders", "order_key": "7", "start": "empty cart"} | signal("add")
+    job = expect(api.post("/queue/signal", message), 200).json["job"]
+    console.visit("queues", key="orders", job=job)
+    console.wait_row(Name="add", Entry="message")
+    ack = {"key": "orders", "id": api.pop("orders").json["id"], "taken": [0], "restart": "one book"}
+    expect(api.post("/queue/ack", ack), 200)
+    console.wait_text("one book", "pre")
+    console.wait_row(Outcome="restarted")
+    assert "Journal" not in console.texts("h2")
+
+
+def test_a_parent_and_its_children_link_to_each_other(console, api, orders):
+    parent = begin(api, "orders", "report", step("#call parts"))
+    batches.begin(api, "b", "orders", parent=parent)
+    batches.push_parts(api, "orders", "b", ["page 1"])
+    child = api.pop("orders").json["job"]
+    console.visit("queues", key="orders", job=child)
+    console.click(parent)
+    console.wait_row(Name="parts", Entry="call")
+    console.click("Show")
+    console.wait_column("Job", [child])
+    assert console.facts()["Parent"] == parent
