@@ -27,6 +27,12 @@
 
 /* ---- items ---- */
 
+const char *jobs_text(const json_t *item, const char *member)
+{
+    const char *text = json_string_value(json_object_get(item, member));
+    return text ? text : "";
+}
+
 static struct slice jobs_bytes(const json_t *item, const char *member)
 {
     const json_t *string = json_object_get(item, member);
@@ -59,17 +65,21 @@ static void jobs_shorten(json_t *item, const char *member, size_t width, bool la
 }
 
 /* A command's stderr ends with its reason. A library's error begins with it, and ends with the
- * indented frames of a stack, or with its causes. */
+ * indented frames of a stack, with its causes, or with the line that names its step. */
 static void jobs_shorten_error(json_t *item)
 {
     struct slice text = jobs_bytes(item, "error");
     const char *bytes = text.data;
     const char *last = text.len > 0 ? memrchr(bytes, '\n', text.len - 1) : NULL;
+    const char *step = last ? strstr(bytes, "\nIn step '") : nullptr;
     bool ends_with_frame = last && (last[1] == ' ' || last[1] == '\t');
-    if (ends_with_frame || (last && strstr(bytes, "\nCaused by: "))) {
-        const char *end = memchr(bytes, '\n', text.len);
-        json_object_set_new(item, "error", json_sprintf("%.*s...", (int)(end - bytes), bytes));
-    }
+    if (step)
+        json_object_set_new(item, "error",
+                            json_sprintf("%.*s: %.*s", (int)strcspn(step + 1, "\n"), step + 1,
+                                         (int)strcspn(bytes, "\n"), bytes));
+    else if (ends_with_frame || (last && strstr(bytes, "\nCaused by: ")))
+        json_object_set_new(item, "error",
+                            json_sprintf("%.*s...", (int)strcspn(bytes, "\n"), bytes));
     jobs_shorten(item, "error", JOBS_ERROR_WIDTH, true);
 }
 
@@ -81,6 +91,9 @@ static void jobs_describe(json_t *item)
     json_int_t priority = json_integer_value(json_object_get(item, "priority"));
     if (priority != 0)
         json_object_set_new(item, "priority", json_sprintf("%" JSON_INTEGER_FORMAT, priority));
+    const char *queue, *job;
+    if (json_unpack(item, "{s:{s:s, s:s}}", "parent", "queue", &queue, "job", &job) == 0)
+        json_object_set_new(item, "parent", json_sprintf("%s in %s", job, queue));
     command_describe_seconds(item, "age");
     command_describe_seconds(item, "due");
     command_describe_seconds(item, "held");
@@ -88,7 +101,8 @@ static void jobs_describe(json_t *item)
         amount_print_size(size, (uint64_t)json_integer_value(journal_bytes));
         json_object_set_new(item, "journal_bytes", json_string(size));
     }
-    if (json_object_get(item, "value") && !json_object_get(item, "encoding"))
+    if (!json_object_get(item, "bytes") ||
+        (json_object_get(item, "value") && !json_object_get(item, "encoding")))
         return;
     amount_print_size(size, (uint64_t)json_integer_value(json_object_get(item, "bytes")));
     json_object_set_new(item, "value", json_sprintf("(%s)", size));
@@ -113,11 +127,21 @@ void jobs_note_more(const char *noun, uint64_t limit)
     print_error("Note", "more %s follow; --limit shows more than %" PRIu64, noun, limit);
 }
 
+void jobs_print_new(const char *job)
+{
+    fputs("New job: ", stdout);
+    print_printable(stdout, slice_text(job));
+    putchar('\n');
+}
+
 void jobs_summarize(json_t *item)
 {
     jobs_describe(item);
     jobs_shorten(item, "value", JOBS_VALUE_WIDTH, false);
-    json_object_del(item, "headers"); /* the table does not show them */
+    json_object_del(item, "headers"); /* the table does not show these */
+    json_object_del(item, "journal");
+    jobs_shorten(item, "fair_key", JOBS_VALUE_WIDTH, false);
+    jobs_shorten(item, "result", JOBS_VALUE_WIDTH, false);
     jobs_shorten(item, "unique", JOBS_VALUE_WIDTH, false);
     jobs_shorten(item, "order_key", JOBS_VALUE_WIDTH, false);
     jobs_shorten(item, "batch", JOBS_VALUE_WIDTH, false);
@@ -165,11 +189,13 @@ static int jobs_print_list(struct client *client, const char *key, const char *s
                            const char *order_key, uint64_t limit)
 {
     static const char *const members[] = {
-        "job",    "attempts",  "state", "priority", "age",           "due",   "held",  "consumer",
-        "unique", "order_key", "batch", "from",     "journal_bytes", "value", "error", NULL};
+        "job",  "attempts",      "state",  "priority",  "age",      "due",
+        "held", "consumer",      "unique", "order_key", "fair_key", "batch",
+        "from", "journal_bytes", "value",  "error",     NULL};
     static const char *const titles[] = {
-        "JOB",    "ATTEMPTS",  "STATE", "PRIORITY", "AGE",     "DUE",   "HELD",  "CONSUMER",
-        "UNIQUE", "ORDER-KEY", "BATCH", "FROM",     "JOURNAL", "VALUE", "ERROR", NULL};
+        "JOB",  "ATTEMPTS", "STATE",  "PRIORITY",  "AGE",      "DUE",
+        "HELD", "CONSUMER", "UNIQUE", "ORDER-KEY", "FAIR-KEY", "BATCH",
+        "FROM", "JOURNAL",  "VALUE",  "ERROR",     NULL};
     char *query = URL_QUERY("key", key, "state", state, "order_key", order_key, "max_bytes",
                             client->options->json ? NULL : JOBS_VALUE_BYTES_MAX);
     const struct call call = {.path = "/queue/items", .query = query};
@@ -222,9 +248,10 @@ void jobs_print_members(json_t *item, const char *const *members)
 
 static int jobs_print_one(struct client *client, const char *key, const char *job, bool raw)
 {
-    static const char *const members[] = {
-        "job",    "state",     "attempts", "priority", "age",     "due",   "held",  "consumer",
-        "unique", "order_key", "batch",    "from",     "headers", "value", "error", NULL};
+    static const char *const members[] = {"job",      "state", "attempts", "priority", "age",
+                                          "due",      "held",  "consumer", "unique",   "order_key",
+                                          "fair_key", "batch", "parent",   "children", "from",
+                                          "headers",  "value", "error",    NULL};
     char *query = URL_QUERY("key", key, "job", job, "journal", raw ? NULL : "true");
     json_t *answer = NULL;
     int error =
@@ -240,10 +267,7 @@ static int jobs_print_one(struct client *client, const char *key, const char *jo
         print_json_value(stdout, json_object_get(item, "value"));
     } else if (error == 0 && !client->options->json) {
         jobs_print_members(item, members);
-        if (json_object_get(item, "journal")) {
-            putchar('\n');
-            jobs_print_journal(json_object_get(item, "journal"));
-        }
+        jobs_print_journal(json_object_get(item, "journal"));
     }
     json_decref(answer);
     free(query);
@@ -311,6 +335,14 @@ int command_queue_batch_failures(struct client *client, struct arguments *argume
     static const char *const members[] = {"job", "value", "error", NULL};
     static const char *const titles[] = {"JOB", "VALUE", "ERROR", NULL};
     const struct call call = {.path = "/queue/batch/failures"};
+    return jobs_print_of_batch(client, arguments, call, members, titles);
+}
+
+int command_queue_batch_results(struct client *client, struct arguments *arguments)
+{
+    static const char *const members[] = {"job", "result", "error", nullptr};
+    static const char *const titles[] = {"JOB", "RESULT", "ERROR", nullptr};
+    const struct call call = {.path = "/queue/batch/results"};
     return jobs_print_of_batch(client, arguments, call, members, titles);
 }
 

@@ -4,6 +4,9 @@
 
 #include "insic/command.h"
 
+/* Returns "" if the member is missing. */
+const char *jobs_text(const json_t *item, const char *member);
+
 int jobs_take_limit(const struct arguments *arguments, uint64_t *out); /* --limit; E_USAGE */
 
 struct jobs_table {
@@ -26,7 +29,14 @@ void jobs_summarize(json_t *item);
 /* Prints a line for each of these members that the item has. The list ends with NULL. */
 void jobs_print_members(json_t *item, const char *const *members);
 
-/* Prints the entries of a journal as a table, and changes them for that (queue_steps.c). */
+/* Prints the line that names a job which a command has pushed. */
+void jobs_print_new(const char *job);
+
+/* The steps that have failed for good, after which the handler has continued (queue_steps.c). */
+size_t jobs_count_failed_steps(const json_t *journal);
+
+/* Prints an empty line and the entries of a journal, which may be NULL, as a table. It changes them
+ * for that (queue_steps.c). */
 void jobs_print_journal(json_t *journal);
 
 /* Warns of each of the first jobs whose journal has a sleep or wait that has not ended. It reports

@@ -10,7 +10,8 @@ int command_queue_batch_new(struct client *client, struct arguments *arguments)
 {
     const char *key = arguments->list[0], *then = arguments->list[1];
     struct call call = {.path = "/queue/batch/new",
-                        .body = json_pack("{s:s, s:s}", "key", key, "then", then)};
+                        .body = json_pack("{s:s, s:s, s:s*}", "key", key, "then", then, "parent",
+                                          arguments_flag(arguments, "--parent"))};
     int error = command_add_duration(arguments, "--seal-after", call.body, "seal_after");
     if (arguments_flag(arguments, "--always"))
         json_object_set_new(call.body, "always", json_true());
@@ -39,8 +40,8 @@ int command_queue_batch_cancel(struct client *client, struct arguments *argument
 
 int command_queue_batch_get(struct client *client, struct arguments *arguments)
 {
-    static const char *const members[] = {"state",  "ended", "open",   "succeeded",
-                                          "failed", "then",  "always", NULL};
+    static const char *const members[] = {"state", "ended",  "open",   "succeeded", "failed",
+                                          "then",  "always", "parent", NULL};
     char *query = URL_QUERY("key", arguments->list[0]);
     const struct call call = {.path = "/queue/batch/get", .query = query};
     json_t *batch = NULL;
@@ -49,7 +50,7 @@ int command_queue_batch_get(struct client *client, struct arguments *arguments)
         error = client_refuse_answer();
     for (size_t i = 0; error == 0 && !client->options->json && members[i]; i++) {
         const json_t *value = json_object_get(batch, members[i]);
-        if (!value) /* `always`, or a `then` outside the token's prefix */
+        if (!value) /* `always`, `parent`, or a `then` outside the token's prefix */
             continue;
         printf("%s: ", members[i]);
         print_json_name(stdout, value);

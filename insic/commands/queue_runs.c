@@ -58,6 +58,11 @@ static void runs_describe(json_t *run)
                              (uint64_t)(held * 1e6) + 1); /* 0.029 is a little less in binary */
         json_object_set_new(run, "held", json_string(text));
     }
+    const size_t failed = jobs_count_failed_steps(json_object_get(run, "journal"));
+    if (failed > 0)
+        json_object_set_new(run, "outcome",
+                            json_sprintf("%s, %zu step%s failed", jobs_text(run, "outcome"), failed,
+                                         failed == 1 ? "" : "s"));
     command_describe_seconds(run, "ended_ago");
     json_object_set(run, "ended", json_object_get(run, "ended_ago"));
     if (json_object_get(run, "encoding"))
@@ -80,11 +85,11 @@ static int runs_print_table(struct client *client, struct call call, uint64_t li
     return jobs_print_table(client, call, limit, &table);
 }
 
-/* The runs of one job. What was pushed is the same in all, so it comes first, and once. */
+/* The runs of one job. What was pushed comes first, and again for a run that has restarted it. */
 static int runs_print_story(struct client *client, struct call call, uint64_t limit,
                             uint64_t *out_count)
 {
-    static const char *const pushed[] = {"job",     "age",   "priority", "order_key",
+    static const char *const pushed[] = {"job",     "age",   "priority", "order_key", "fair_key",
                                          "headers", "value", "preview",  NULL};
     static const char *const members[] = {"outcome",  "attempt", "ended", "held",
                                           "consumer", "error",   NULL};
@@ -95,11 +100,17 @@ static int runs_print_story(struct client *client, struct call call, uint64_t li
         error = command_fetch_page(client, call, limit - *out_count, runs, &after);
         for (size_t i = 0; !client->options->json && i < json_array_size(runs); i++) {
             json_t *run = json_array_get(runs, i);
+            const bool is_first = *out_count + i == 0;
+            const bool has_restarted =
+                !is_first && strcmp(jobs_text(run, "outcome"), "restarted") == 0;
             runs_describe(run);
-            if (*out_count + i == 0)
+            if (has_restarted)
+                putchar('\n');
+            if (is_first || has_restarted)
                 jobs_print_members(run, pushed);
             putchar('\n');
             jobs_print_members(run, members);
+            jobs_print_journal(json_object_get(run, "journal"));
         }
         *out_count += json_array_size(runs);
         json_decref(runs);
@@ -165,9 +176,8 @@ static int runs_push(struct client *client, const char *key, const json_t *run)
     if (error == 0 && !job) {
         error = client_refuse_answer();
     } else if (error == 0 && !client->options->json) {
-        fputs("New job: ", stdout);
-        print_printable(stdout, slice_text(job));
-        puts("\nOK");
+        jobs_print_new(job);
+        puts("OK");
     }
     json_decref(answer);
     return error;

@@ -1,11 +1,11 @@
-/* queue_steps.c - sends a signal to a job, and shows what a job's journal has. */
+/* queue_steps.c - signals or cancels a job, and shows what a job's journal has. */
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/limits.h"
 #include "insic/commands/jobs.h"
 #include "insic/net/url.h"
 #include "insic/text/input.h"
@@ -13,15 +13,8 @@
 #include "insic/text/print.h"
 
 #define STEPS_FIXED_COLUMNS 2
-#define STEPS_SEARCHES 3       /* during one, a dead letter may be retried, or a successor pushed */
+#define STEPS_CANCEL "#cancel"
 #define STEPS_CHECKED_JOBS 100 /* each job that is checked for a sleep costs a request */
-
-/* Returns "" if the member is missing. */
-static const char *steps_text(const json_t *object, const char *member)
-{
-    const char *text = json_string_value(json_object_get(object, member));
-    return text ? text : "";
-}
 
 /* ---- signal ---- */
 
@@ -45,90 +38,64 @@ static int steps_take_value(struct arguments *arguments, unsigned at, json_t **o
     return error;
 }
 
-/* Finds the first job of a queue with this order key. With an origin, it must be a dead letter from
- * that queue, because several queues may share their dead-letter queue. *out may stay NULL. */
-static int steps_find_first(struct client *client, const char *key, const char *order_key,
-                            const char *origin, char **out)
-{
-    char *query = URL_QUERY("key", key, "order_key", order_key, "values", "false"), *after = NULL;
-    const struct call call = {
-        .path = "/queue/items", .query = query, .keep_quiet = true, .may_miss = origin != NULL};
-    int error;
-    do {
-        json_t *items = json_array();
-        error = command_fetch_page(client, call, origin ? LIMIT_SCAN_ITEMS : 1, items, &after);
-        for (size_t i = 0; error == 0 && !*out && i < json_array_size(items); i++) {
-            const json_t *item = json_array_get(items, i);
-            if (!origin || strcmp(steps_text(item, "from"), origin) == 0)
-                *out = mem_copy_string(steps_text(item, "job"));
-        }
-        json_decref(items);
-    } while (error == 0 && !*out && after);
-    free(after);
-    free(query);
-    return origin && error == E_NOT_FOUND ? 0 : error;
-}
-
-/* Finds the job that holds an order key, or else the queue's dead letter with that key. Returns 0
- * with its id, which the caller frees, or with NULL. */
-static int steps_find_job(struct client *client, const char *key, const char *order_key, char **out)
-{
-    json_t *queue = NULL;
-    *out = NULL;
-    int error = steps_find_first(client, key, order_key, NULL, out);
-    if (error == 0 && !*out)
-        error = command_find_queue(client, key, NULL, &queue);
-    if (steps_text(queue, "dead")[0])
-        error = steps_find_first(client, steps_text(queue, "dead"), order_key, key, out);
-    json_decref(queue);
-    return error;
-}
-
-/* The signal has the fields of the call, except the job. */
-static int steps_send(struct client *client, json_t *signal, const char *job, bool may_miss)
-{
-    json_t *body = json_copy(signal);
-    CHECK(json_object_set_new(body, "job", json_string(job)) == 0);
-    const struct call call = {.path = "/queue/signal", .body = body, .may_miss = may_miss};
-    return client_call_ok(client, &call);
-}
-
-static int steps_send_by_key(struct client *client, json_t *signal, const char *order_key)
-{
-    const char *key = steps_text(signal, "key");
-    for (unsigned i = 0; i < STEPS_SEARCHES; i++) {
-        char *job;
-        int error = steps_find_job(client, key, order_key, &job);
-        if (error != 0)
-            return error;
-        error = job ? steps_send(client, signal, job, true) : E_NOT_FOUND;
-        free(job);
-        if (error != E_NOT_FOUND)
-            return error;
-    }
-    print_error("Error", "queue '%s' has no job or dead letter with the order key '%s' (NOT_FOUND)",
-                key, order_key);
-    return E_NOT_FOUND;
-}
-
-int command_queue_signal(struct client *client, struct arguments *arguments)
+/* Adds the queue, and the second argument or --order-key, to the fields of a signal. */
+static int steps_add_receiver(const struct arguments *arguments, json_t *body)
 {
     const char *order_key = arguments_flag(arguments, "--order-key");
-    const unsigned name_at = order_key ? 1 : 2;
-    json_t *value = NULL;
     if (order_key && !*order_key) {
         print_error("Error", "--order-key must not be empty");
         return E_USAGE;
     }
+    json_object_set_new(body, "key", json_string(arguments->list[0]));
+    json_object_set_new(body, order_key ? "order_key" : "job",
+                        json_string(order_key ? order_key : arguments->list[1]));
+    return 0;
+}
+
+int command_queue_signal(struct client *client, struct arguments *arguments)
+{
+    const unsigned name_at = arguments_flag(arguments, "--order-key") ? 1 : 2;
+    json_t *value = nullptr, *start = nullptr, *answer = nullptr;
     int error = steps_take_value(arguments, name_at + 1, &value);
-    if (error != 0)
+    error = error != 0 ? error : arguments_flag_value(arguments, "--start", &start);
+    json_t *body =
+        json_pack("{s:s, s:o*, s:s*, s:o*, s:o*}", "signal", arguments->list[name_at], "value",
+                  value, "unique", arguments_flag(arguments, "--unique"), "start", start,
+                  "optional", arguments_flag(arguments, "--optional") ? json_true() : nullptr);
+    error = error != 0 ? error : steps_add_receiver(arguments, body);
+    error = error != 0 ? error : command_add_job_options(arguments, body);
+    if (error != 0) {
+        json_decref(body);
         return error;
-    json_t *signal = json_pack("{s:s, s:s, s:o, s:s*}", "key", arguments->list[0], "signal",
-                               arguments->list[name_at], "value", value, "unique",
-                               arguments_flag(arguments, "--unique"));
-    error = order_key ? steps_send_by_key(client, signal, order_key)
-                      : steps_send(client, signal, arguments->list[1], false);
-    json_decref(signal);
+    }
+    error = client_call(client, &(struct call){.path = "/queue/signal", .body = body}, &answer);
+    if (error == 0 && !client->options->json) {
+        if (json_is_true(json_object_get(answer, "started")))
+            jobs_print_new(jobs_text(answer, "job"));
+        puts("OK");
+    }
+    json_decref(answer);
+    return error;
+}
+
+/* As in the libraries, the signal's data is its time: a sleep that had ended before still ends. */
+int command_queue_cancel(struct client *client, struct arguments *arguments)
+{
+    json_t *answer = nullptr;
+    json_t *body = json_pack("{s:s, s:o, s:s, s:b}", "signal", STEPS_CANCEL, "value",
+                             json_sprintf("%" PRIu64, clock_wall_ms()), "unique", "once",
+                             "remove_unstarted", true);
+    if (steps_add_receiver(arguments, body) != 0) {
+        json_decref(body);
+        return E_USAGE;
+    }
+    const int error =
+        client_call(client, &(struct call){.path = "/queue/signal", .body = body}, &answer);
+    if (error == 0 && !client->options->json)
+        puts(json_integer_value(json_object_get(answer, "removed")) > 0
+                 ? "OK (the job had never run, and is removed)"
+                 : "OK (the job's present or next sleep or wait is cancelled)");
+    json_decref(answer);
     return error;
 }
 
@@ -136,27 +103,41 @@ int command_queue_signal(struct client *client, struct arguments *arguments)
 
 static bool steps_is(const json_t *entry, const char *prefix)
 {
-    return slice_begins_with(slice_text(steps_text(entry, "step")), slice_text(prefix));
+    return slice_begins_with(slice_text(jobs_text(entry, "step")), slice_text(prefix));
 }
 
 /* The libraries record "#sleep NAME" and "#wait N SIGNAL" with their end in Unix milliseconds. */
 static bool steps_is_pause(const json_t *entry, uint64_t *out_end_ms)
 {
     return (steps_is(entry, "#sleep ") || steps_is(entry, "#wait ")) &&
-           json_text_u64(slice_text(steps_text(entry, "value")), out_end_ms);
+           json_text_u64(slice_text(jobs_text(entry, "value")), out_end_ms);
 }
 
 static const char *steps_kind(const json_t *entry)
 {
+    const bool is_unread = json_is_true(json_object_get(entry, "unread"));
+    if (json_is_true(json_object_get(entry, "start")))
+        return is_unread ? "unread message" : "message";
     if (json_object_get(entry, "signal"))
-        return "signal";
+        return is_unread ? "unread signal" : "signal";
     return steps_is(entry, "#try ") || steps_is(entry, "#failed ") ? "failure" : "step";
+}
+
+size_t jobs_count_failed_steps(const json_t *journal)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < json_array_size(journal); i++)
+        count += steps_is(json_array_get(journal, i), "#failed ");
+    return count;
 }
 
 void jobs_print_journal(json_t *journal)
 {
     static const char *const members[] = {"kind", "name", "unique", "value", NULL};
     static const char *const titles[] = {"ENTRY", "NAME", "UNIQUE", "VALUE", NULL};
+    if (!journal)
+        return;
+    putchar('\n');
     for (size_t i = 0; i < json_array_size(journal); i++) {
         json_t *entry = json_array_get(journal, i), *signal = json_object_get(entry, "signal");
         char date[CLOCK_RFC3339_BYTES];
@@ -178,7 +159,7 @@ static const char *steps_signal_of(const json_t *entry, const char *prefix, uint
 {
     if (!steps_is(entry, prefix))
         return NULL;
-    const char *digits = steps_text(entry, "step") + strlen(prefix), *space = strchr(digits, ' ');
+    const char *digits = jobs_text(entry, "step") + strlen(prefix), *space = strchr(digits, ' ');
     return space && json_text_u64(slice_of(digits, (size_t)(space - digits)), out_number)
                ? space + 1
                : NULL;
@@ -194,7 +175,7 @@ static bool steps_is_answered(const json_t *journal, const json_t *pause)
     for (size_t i = 0; i < json_array_size(journal); i++) {
         const json_t *entry = json_array_get(journal, i);
         const char *timed_out = steps_signal_of(entry, "#timeout ", &number);
-        answers += strcmp(timed_out ? timed_out : steps_text(entry, "signal"), awaited) == 0;
+        answers += strcmp(timed_out ? timed_out : jobs_text(entry, "signal"), awaited) == 0;
     }
     return answers >= waits;
 }
@@ -204,7 +185,9 @@ static const json_t *steps_open_pause(const json_t *journal, uint64_t *out_end_m
 {
     for (size_t i = json_array_size(journal); i > 0; i--) {
         const json_t *entry = json_array_get(journal, i - 1);
-        if (strcmp(steps_text(entry, "signal"), "#skip") == 0)
+        const char *signal = jobs_text(entry, "signal");
+        if (strcmp(signal, "#skip") == 0 || strcmp(signal, STEPS_CANCEL) == 0 ||
+            steps_is(entry, "#cancelled "))
             break;
         if (steps_is_pause(entry, out_end_ms))
             return *out_end_ms > clock_wall_ms() && !steps_is_answered(journal, entry) ? entry
@@ -231,7 +214,7 @@ void jobs_warn_of_pauses(struct client *client, const char *key, const char *con
             print_error(
                 "Warning",
                 "job %s returns to '%s' until %s; to end that, send it '#skip' with 'queue signal'",
-                jobs[i], steps_text(pause, "step"), date);
+                jobs[i], jobs_text(pause, "step"), date);
         }
         json_decref(refusal);
         json_decref(answer);

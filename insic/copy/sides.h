@@ -54,13 +54,14 @@ struct copy {
     uint64_t date_ms;        /* the date at which the source's time stands */
     json_int_t target_index; /* the last write of the target, when the copy began */
     json_t *new_queues;      /* an object: those that were created before their jobs are copied */
+    size_t taken_bytes;      /* the target is known to take a body of this size */
     struct copy_count counts[COPY_KINDS];
     uint64_t differing[COPY_OUTCOMES]; /* keys, by their outcome */
     uint64_t differing_queues;         /* queues that keep other settings */
     bool has_other_limits;             /* the new scope keeps limits that differ */
     bool lacks_batches;                /* the tenant has batches, which are never copied */
     uint64_t cache_left_out;
-    uint64_t plain_parts;        /* copied jobs that were parts of batches */
+    uint64_t plain_parts;        /* copied jobs that were parts or parents of batches */
     uint64_t reverted_schedules; /* overwritten values of the libraries' schedules */
 };
 

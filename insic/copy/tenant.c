@@ -10,6 +10,7 @@
 #include "base/hash.h"
 #include "insic/command.h"
 #include "insic/copy/cache.h"
+#include "insic/copy/jobs.h"
 #include "insic/copy/keys.h"
 #include "insic/copy/queue.h"
 #include "insic/net/url.h"
@@ -99,15 +100,15 @@ static void copy_tenant_warn_of_batches(struct copy *copy)
     json_decref(refusal);
 }
 
-static int copy_tenant_queues(struct copy *copy)
+static int copy_tenant_queues(struct copy *copy, bool only_checks)
 {
     struct copy_list list;
     json_t *row;
     int error;
-    copy_tenant_warn_of_batches(copy);
     copy_list_open(&list, &copy->source, "/queue/list", URL_QUERY("prefix", ""));
     while ((error = copy_list_next(&list, &row)) == 0 && row) {
-        error = copy_queue(copy, copy_text(row, "key"));
+        error = only_checks ? copy_jobs_check_sizes(copy, row, nullptr)
+                            : copy_queue(copy, copy_text(row, "key"));
         if (error != 0)
             break;
     }
@@ -258,10 +259,13 @@ static int copy_tenant_cache(struct copy *copy)
 static int copy_tenant_data(struct copy *copy, json_t *limits, bool with_cache)
 {
     int error = copy_side_enter(&copy->source, false);
+    error = error != 0 ? error : copy_tenant_queues(copy, true);
     error = error != 0 ? error : copy_tenant_find(copy, limits);
     if (error == 0 && copy->target.scope[0])
         error = copy_side_enter(&copy->target, !copy->is_dry);
-    error = error != 0 ? error : copy_tenant_queues(copy);
+    if (error == 0)
+        copy_tenant_warn_of_batches(copy);
+    error = error != 0 ? error : copy_tenant_queues(copy, false);
     error = error != 0 ? error : copy_keys(copy, "");
     error = error != 0 || !with_cache ? error : copy_tenant_cache(copy);
     return error != 0 || copy->is_dry ? error : copy_tenant_limits(copy, limits);

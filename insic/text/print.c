@@ -212,7 +212,7 @@ static void print_padded(FILE *out, const char *text, size_t width, bool last)
         putc(' ', out);
 }
 
-#define PRINT_COLUMNS_MAX 24
+#define PRINT_COLUMNS_MAX 32
 
 /* How wide each column is. Returns how many there are. */
 static size_t print_measure(const json_t *rows, const char *const *members,

@@ -25,9 +25,17 @@ static void value_encode_string(json_t *string)
     buf_fini(&text);
 }
 
+/* The "value" of a signal is a text of JSON, to which "encoding" does not apply. */
+static const char *const *value_names_of(const json_t *object)
+{
+    static const char *const of_jobs[] = {"start", "restart", nullptr};
+    return json_object_get(object, "start") || json_object_get(object, "restart") ? of_jobs
+                                                                                  : value_names;
+}
+
 static void value_encode_all(json_t *object)
 {
-    for (const char *const *name = value_names; *name; name++) {
+    for (const char *const *name = value_names_of(object); *name; name++) {
         json_t *value = json_object_get(object, *name);
         if (json_is_string(value))
             value_encode_string(value);
@@ -38,7 +46,7 @@ static void value_encode_all(json_t *object)
 void value_encode(json_t *object)
 {
     bool is_text = true;
-    for (const char *const *name = value_names; *name && is_text; name++)
+    for (const char *const *name = value_names_of(object); *name && is_text; name++)
         is_text = utf8_is_valid(value_bytes(json_object_get(object, *name)));
     if (!is_text)
         value_encode_all(object);

@@ -2,7 +2,7 @@
  *
  * Within insic, the string of a value may hold any bytes. On the way to a server and back, bytes
  * that are not UTF-8 are base64, and their object has "encoding":"base64". The values of an object
- * are its members "value", "old_value", "new_value" and "data".
+ * are its members "value", "old_value", "new_value" and "data", or else "start" or "restart".
  */
 #ifndef INSI_INSIC_TEXT_VALUE_H
 #define INSI_INSIC_TEXT_VALUE_H

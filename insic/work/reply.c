@@ -14,9 +14,9 @@
 
 static const struct reply_outcome {
     const char *name;
-    bool takes_do, takes_delay, takes_error;
+    bool is_ack, takes_delay, takes_error;
 } reply_outcomes[] = {[REPLY_READY] = {.name = "ready"},
-                      [REPLY_DONE] = {"done", .takes_do = true},
+                      [REPLY_DONE] = {"done", .is_ack = true},
                       [REPLY_RETRY] = {"retry", .takes_delay = true, .takes_error = true},
                       [REPLY_POSTPONE] = {"postpone", .takes_delay = true},
                       [REPLY_FAIL] = {"fail", .takes_error = true}};
@@ -49,15 +49,29 @@ static struct slice reply_string(const json_t *string)
 
 /* ---- outcomes ---- */
 
+static struct slice reply_body(const struct route_reply *reply)
+{
+    const struct slice mark = slice_text("\xef\xbb\xbf"); /* PHP sends that of its source file */
+    struct slice body = buf_slice(&reply->answer.body);
+    if (slice_begins_with(body, mark))
+        slice_cut(&body, mark.len);
+    return body;
+}
+
+static struct slice *reply_ack_field(struct route_reply *reply, const char *name)
+{
+    return strcmp(name, "result") == 0    ? &reply->result
+           : strcmp(name, "taken") == 0   ? &reply->taken
+           : strcmp(name, "restart") == 0 ? &reply->restart
+                                          : nullptr;
+}
+
 /* Parses the body with an empty list in place of "do"; NULL if that is invalid or too large. The
  * calls stay text, so that their numbers keep all digits. The node checks them. */
 static json_t *reply_parse(struct slice body, struct slice *out_calls, bool *out_is_too_large)
 {
-    const struct slice mark = slice_text("\xef\xbb\xbf"); /* PHP sends that of its source file */
     struct slice list;
     struct buf rest;
-    if (slice_begins_with(body, mark))
-        slice_cut(&body, mark.len);
     buf_init(&rest, REPLY_PARSED_BYTES);
     if (body.len > 0 && json_text_member(body, "do", &list) && json_text_is_array(list) &&
         list.len > 1) {
@@ -74,7 +88,7 @@ static json_t *reply_parse(struct slice body, struct slice *out_calls, bool *out
     /* jansson skips a NUL byte that follows a number. */
     if (rest.error == 0 && rest.len > 0 && !memchr(rest.data, '\0', rest.len))
         json = json_loadb((const char *)rest.data, rest.len,
-                          JSON_ALLOW_NUL | JSON_REJECT_DUPLICATES, NULL);
+                          JSON_ALLOW_NUL | JSON_REJECT_DUPLICATES | JSON_DECODE_INT_AS_REAL, NULL);
     buf_fini(&rest);
     return json;
 }
@@ -85,7 +99,11 @@ static const char *reply_read_field(struct route_reply *reply, const char *name,
                                     const json_t *value)
 {
     const struct reply_outcome *outcome = &reply_outcomes[reply->kind];
-    if (outcome->takes_do && strcmp(name, "do") == 0) {
+    struct slice *text = outcome->is_ack ? reply_ack_field(reply, name) : nullptr;
+    if (text) { /* the node checks it */
+        if (!json_text_member(reply_body(reply), name, text))
+            return ", but the name of a field has an escape";
+    } else if (outcome->is_ack && strcmp(name, "do") == 0) {
         if (!json_is_array(value) || json_array_size(value) > 0) /* see reply_parse */
             return ", but \"do\" is not a list of calls";
     } else if (outcome->takes_delay && strcmp(name, "delay") == 0) {
@@ -120,7 +138,7 @@ static const char *reply_read_outcome(struct route_reply *reply, const json_t *j
 static const char *reply_read_body(struct route_reply *reply, bool is_probe)
 {
     bool is_too_large;
-    json_t *json = reply_parse(buf_slice(&reply->answer.body), &reply->calls, &is_too_large);
+    json_t *json = reply_parse(reply_body(reply), &reply->calls, &is_too_large);
     if (is_too_large)
         return " with more than 1 MiB outside of \"do\"";
     const char *fault = reply_read_outcome(reply, json, is_probe);

@@ -33,6 +33,7 @@ struct route_reply {
     bool has_delay;
     uint64_t delay_ms;  /* "delay", or a bounded Retry-After; 0 without has_delay */
     struct slice calls; /* with REPLY_DONE: the answer's text between the brackets of "do" */
+    struct slice result, taken, restart; /* with REPLY_DONE: their JSON in the answer, or empty */
     /* The route's "error", or why there is no outcome. It may have any bytes. */
     char problem[LIMIT_QUEUE_ERROR_BYTES + 1];
 };

@@ -309,7 +309,7 @@ struct work_settlement { /* an ack or a nack */
     struct call call;    /* its body is borrowed */
     bool is_ack;
     bool is_done;           /* a node has accepted it */
-    bool has_calls;         /* the user's calls follow the ack in its transaction */
+    bool has_calls;         /* the user has added fields to the ack, or calls after it */
     uint64_t full_until_ms; /* boot time until which they wait for space; 0: they have not waited */
     json_int_t refused;     /* the place in the transaction that the last refusal has named */
 };
@@ -392,47 +392,53 @@ static json_t *work_name_lease(const struct work *work, json_t *fields)
 }
 
 /* The ack comes first, so that a lost lease is never blamed on a call. */
-static void work_encode_commit(const struct work *work, struct slice calls, struct buf *body)
+static void work_encode_commit(json_t *ack, struct slice calls, struct buf *body)
 {
-    json_t *ack = work_name_lease(work, json_pack("{s:s}", "call", "/queue/ack"));
+    json_object_set_new(ack, "call", json_string("/queue/ack"));
     CHECK(buf_append_text(body, "{\"do\":[") == 0);
     value_append_json(body, ack);
     CHECK(buf_append_byte(body, ',') == 0 && buf_append(body, calls.data, calls.len) == 0);
     CHECK(buf_append_text(body, "]}") == 0);
-    json_decref(ack);
 }
 
-int work_commit(struct work *work, struct slice calls, char *problem, size_t problem_bytes)
+int work_commit(struct work *work, json_t *fields, struct slice calls, char *problem,
+                size_t problem_bytes)
 {
-    struct work_settlement settlement = {.is_ack = true, .has_calls = calls.len > 0};
+    struct work_settlement settlement = {
+        .is_ack = true, .has_calls = calls.len > 0 || json_object_size(fields) > 0};
     struct buf text;
+    /* Without a result, a child would fail in its parent. */
+    if (json_is_true(json_object_get(work->job, "child")) && !json_object_get(fields, "result") &&
+        !json_object_get(fields, "restart"))
+        json_object_set_new(fields, "result", json_string("null"));
+    work_name_lease(work, fields);
     buf_init(&text, CLIENT_BODY_BYTES_MAX);
     if (calls.len > 0) {
-        work_encode_commit(work, calls, &text);
+        work_encode_commit(fields, calls, &text);
         settlement.call = (struct call){.path = "/transaction", .text = &text};
     } else {
-        settlement.call =
-            (struct call){.path = "/queue/ack", .body = work_name_lease(work, json_object())};
+        settlement.call = (struct call){.path = "/queue/ack", .body = fields};
     }
     int error = work_settle(work, &settlement);
     if (settlement.is_done)
         work_note_end(work, false);
-    json_decref(settlement.call.body);
+    json_decref(fields);
     buf_fini(&text);
     if (error == E_CONFLICT)
         print_error("Warning", "the job is done, but its lease was lost before%s",
-                    settlement.has_calls ? "; \"do\" commits only with the lease" : "");
+                    calls.len > 0 ? "; \"do\" commits only with the lease" : "");
     else if (error == E_ABORTED && settlement.refused > 0)
         snprintf(problem, problem_bytes, "do[%" JSON_INTEGER_FORMAT "] was refused: %s",
                  settlement.refused - 1, work->client->problem);
     else if (error == E_ABORTED)
-        snprintf(problem, problem_bytes, "\"do\" was refused: %s", work->client->problem);
+        snprintf(problem, problem_bytes, "%s was refused: %s", calls.len > 0 ? "\"do\"" : "the ack",
+                 work->client->problem);
     return error;
 }
 
 int work_ack(struct work *work)
 {
-    return work_commit(work, (struct slice){0}, NULL, 0);
+    return work_commit(work, json_object(), (struct slice){}, nullptr, 0);
 }
 
 /* Takes the fields. */

@@ -74,10 +74,11 @@ void work_report_failure(const struct work *work, const char *cause);
 
 int work_ack(struct work *work);
 
-/* Acks the job in one transaction with these calls, if any: JSON objects with commas between them.
- * It waits five minutes for space. Returns E_ABORTED, with the reason in `problem`, if the calls
- * are refused. Then the job is not settled. */
-int work_commit(struct work *work, struct slice calls, char *problem, size_t problem_bytes);
+/* Acks the job with these fields, which it takes, in one transaction with these calls, if any: JSON
+ * objects with commas between them. It waits five minutes for space. Returns E_ABORTED, with the
+ * reason in `problem`, if the fields or calls are refused. Then the job is not settled. */
+int work_commit(struct work *work, json_t *fields, struct slice calls, char *problem,
+                size_t problem_bytes);
 
 /* Fails the attempt. The error is borrowed, and has the form of relay_error. */
 int work_nack(struct work *work, json_t *error, uint64_t delay_ms);

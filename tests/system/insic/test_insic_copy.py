@@ -24,7 +24,7 @@ from harness.wait import until
 from harness.waiting_jobs import DAY, begin, pause, record, send, signal, step
 from insic_tool import INSIC
 
-TENANTS = 33
+TENANTS = 34
 STATES = "leased", "ready", "delayed", "blocked"
 
 
@@ -360,6 +360,20 @@ def test_journals_return_and_a_job_with_steps_comes_ready(pair):
     assert DAY - 600 < waits["expiry_delay"] <= DAY, "it must not expire before it would have woken"
 
 
+def test_messages_and_sealed_steps_return_and_lost_children_fail_the_copy(pair):
+    past = pair.past
+    ok(past.queue_new("q"))
+    message = {"key": "q", "order_key": "7", "start": "cart"} | signal("add")
+    job = ok(past.post("/queue/signal", message))["job"]
+    steps = [step(f"step {number}", "r" * 20_000) for number in range(15)]
+    record(past, ok(past.pop("q", lease=600)), *steps)
+    batches.begin(past, "b", "q", parent=job)
+    batches.push_parts(past, "q", "b", ["child"])
+    assert "2 jobs have lost their batches" in pair.run("queue", "q").error
+    journal = [signal("add") | {"start": True}, *steps]
+    assert journals_of(pair.now, "q") == {"cart": journal, "child": None}
+
+
 @pytest.mark.extra
 def test_journals_at_their_limits_return(pair):
     """So do many short ones, whose entries exceed the JSON values of one request."""
@@ -384,11 +398,12 @@ def test_a_job_that_exceeds_one_request_stops_the_copy_until_the_limit_is_raised
 ):
     entry = step("charge", "r" * ((4 << 20) - 100))
     ok(pair.past.queue_new("q"))
-    ok(send(pair.past, "q", ok(pair.past.push("q", "v" * (4 << 20)))["job"], signal("packed")))
+    job = ok(pair.past.push("q", "v" * (4 << 20)))["job"]
+    ok(send(pair.past, "q", job, signal("packed")))
     record(pair.past, ok(pair.past.pop("q", lease=600)), entry)
     run = pair.run("queue", "q")
-    assert run.status == 1 and "PAYLOAD_TOO_LARGE" in run.error, run
-    assert pair.now.all_items("q") == []
+    assert run.status == 1 and f"job {job} of queue 'q' needs a request of" in run.error, run
+    assert queues(pair.now) == []
     pair.cluster = make_cluster(limits={"maxBody": "9MiB"}).start()
     assert pair.copy("tenant", pair.scope, "--api-keys")["jobs"] == (1, 0, 0)
     with closing(pair.cluster.nodes[0].client(pair.token)) as moved:

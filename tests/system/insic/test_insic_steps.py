@@ -5,7 +5,8 @@ import json
 import pytest
 
 from fake_route import DONE, await_drained
-from fake_server import FakeServer, answer, refusal
+from fake_server import answer
+from harness import batches
 from harness.client import expect
 from harness.wait import until
 from harness.waiting_jobs import begin, item, pause, record, send, signal, step
@@ -51,7 +52,8 @@ def test_a_wrong_signal_is_not_sent_and_its_error_names_the_cause(jobs, api):
         (["approved", "--order-key", ""], 2, "--order-key must not be empty"),
         ([job, "approved", "true", "--order-key", "7"], 2, "takes 2 to 3 arguments"),
         (["approved", "null", "--order-key", "7"], 1, "'value'"),
-        (["approved", "--order-key", "8", "--exit-codes"], 3, "with the order key '8'"),
+        (["approved", "--order-key", "8", "--exit-codes"], 3, "NOT_FOUND"),
+        ([job, "approved", "--start", "x"], 1, "'start'"),
     ]:
         run = jobs("signal", "q", *words)
         assert (run.status, run.text) == (status, "") and cause in run.error, run
@@ -71,7 +73,7 @@ def test_an_order_key_names_its_holder_or_else_the_queues_dead_letter(jobs, api)
 
     expect(api.queue_new("q", max_attempts=1, dead="dead"), 200)
     expect(api.post("/queue/delete", {"key": "dead"}), 200)
-    assert "has no job or dead letter" in send_by("7").error
+    assert send_by("7").status == 3 and send_by("7", "--optional").text == "OK\n"
     others = [push("other", "7", True), push("other", "foreign", True), push("q", "8", True)]
     found = [push("q", "7", True), push("q", "8")]
     others.append(push("q", "8"))
@@ -85,18 +87,100 @@ def test_an_order_key_names_its_holder_or_else_the_queues_dead_letter(jobs, api)
     assert "QUEUE_NOT_FOUND" in jobs("signal", "none", "paid", "--order-key", "7").error
 
 
-@pytest.mark.parametrize(("misses", "status", "errors"), [(2, 0, 0), (3, 1, 1)])
-def test_a_signal_looks_for_its_order_key_three_times(insic, misses, status, errors):
-    def respond(asked):
-        if asked.method == "GET":
-            found = answer(data=[{"job": f"j{len(server.asked) // 2}"}])
-            return found
-        return refusal(404, "NOT_FOUND") if len(server.asked) <= 2 * misses else answer(index=7)
+def test_a_message_starts_its_job_once_and_an_ack_restarts_it(jobs, insic, api):
+    flags = "--order-key", "7", "--start", "-", "--priority", "3", "--fair-key", "shop"
+    first, second = (insic("queue", "signal", "q", "add", n, *flags, stdin=b"\xff") for n in "12")
+    job = expect(api.pop("q"), 200).json
+    assert (first.text, second.text) == (f"New job: {job['job']}\nOK\n", "OK\n")
+    assert (job["value"], job["priority"], job["fair_key"]) == ("/w==", 3, "shop")
+    assert job["journal"] == [signal("add", n) | {"start": True} for n in (1, 2)]
+    assert "message  add   1" in jobs("items", "q", job["job"]).text
+    assert jobs("ack", "q", job["id"], "--taken", "0,1").status == 2
+    assert (
+        "unread" in jobs("ack", "q", job["id"], "--taken", "[0]", "--all-read", "-o", "json").text
+    )
+    again = insic("queue", "ack", "q", job["id"], "--taken", "[0]", "--restart", "-", stdin=b"\xfe")
+    assert again.text == "OK\n"
+    found = item(api, "q", job["job"])
+    assert (found["value"], found["journal"]) == ("/g==", job["journal"][1:])
 
-    with FakeServer(respond=respond) as server:
-        run = insic.at(server, "queue", "signal", "q", "paid", "--order-key", "7")
-        assert [asked.json["job"] for asked in server.asked[1::2]] == ["j0", "j1", "j2"]
-    assert (run.status, len(run.error.splitlines())) == (status, errors), run
+
+def test_a_cancel_removes_a_new_job_and_signals_one_that_has_run(jobs, api):
+    job = begin(api, "q", "order", pause("#sleep nap"), order_key="7")
+    new = expect(api.push("q", "new"), 200).json["job"]
+    assert "is removed" in jobs("cancel", "q", new).text
+    assert jobs("cancel", "q", new, "--exit-codes").status == 3
+    for words in [job], ["--order-key", "7"]:
+        assert "is cancelled" in jobs("cancel", "q", *words).text
+    found = item(api, "q", job)
+    assert found["state"] == "ready"
+    assert [entry["signal"] for entry in found["journal"][1:]] == ["#cancel"]
+
+
+def test_a_past_run_shows_what_has_failed_and_what_was_undone(jobs, api):
+    jobs("new", "q", "--keep-runs", "1h")
+    journal = [signal("upgrade"), step("flight", 1), step("#failed hotel", "no room"), step("undo")]
+    job = expect(api.push("q", "trip", journal=journal), 200).json["job"]
+    expect(api.ack("q", api.pop("q").json["id"]), 200)
+    assert table(jobs("runs", "q"))[0]["OUTCOME"] == "completed, 1 step failed"
+    assert jobs("runs", "q", job).text.splitlines()[-5:] == [
+        "ENTRY          NAME           VALUE",
+        "unread signal  upgrade        -",
+        "step           flight         -",
+        'failure        #failed hotel  "no room"',
+        "step           undo           -",
+    ]
+
+
+def test_a_list_of_dead_letters_names_the_step_and_the_error(jobs, api):
+    expect(api.push("q", "import"), 200)
+    error = "ValueError: bad\n  File \"a.py\"\nCaused by: KeyError\nIn step 'row 2'"
+    expect(api.nack("q", api.pop("q").json["id"], error=error), 200)
+    assert table(jobs("items", "dead"))[0]["ERROR"] == "In step 'row 2': ValueError: bad"
+
+
+def test_children_return_results_through_insic(jobs, insic, work, route, api):  # noqa: F811
+    expect(api.queue_new("parents"), 200)
+    parent = begin(api, "parents", "report", step("#call parts"))
+    assert jobs("batch", "new", "b", "parents", "--parent", parent).text == "OK\n"
+    batches.push_parts(api, "q", "b", ["ack", "big", "exact", "plain"])
+    child = api.pop("q").json
+    assert f"parent:   {parent} in parents\n" in jobs("items", "q", child["job"]).text
+    assert "children: b\n" in jobs("items", "parents", parent).text
+    assert jobs("ack", "q", child["id"], "--result", "[7]").text == "OK\n"
+    results = {"big": "r" * (256 << 10), "exact": 10**30, "plain": None}
+    route.usual = lambda job: answer(outcome="done", result=results[job["value"]])
+    assert finish(work("--burst")).status == 1
+    batches.push_parts(api, "q", "b", ["command"])
+    assert insic("work", "q", "--burst", "--", "true").status == 0
+    assert [(row["RESULT"], row["ERROR"]) for row in table(jobs("batch", "results", "b"))] == [
+        ("[7]", "-"),
+        ("-", 'dead: "result" is larger than 256 KiB'),
+        (str(10**30), "-"),
+        ("null", "-"),
+        ("null", "-"),
+    ]
+
+
+def test_a_route_takes_messages_and_restarts_its_job(work, route, api):  # noqa: F811
+    replies = {
+        "a": {"taken": "all"},
+        "b": {"taken": [0], "restart": "c", "do": [{"call": "/set", "key": "k", "value": "v"}]},
+        "c": {"taken": [0], "result": "of a job that is no child"},
+    }
+    route.usual = lambda job: answer(outcome="done", **replies[job["value"]])
+    expect(api.queue_new("q", lease=600, max_attempts=1, dead="q.dead"), 200)
+    for key in "abb":
+        message = {"key": "q", "order_key": key, "start": key} | signal("add")
+        expect(api.post("/queue/signal", message), 200)
+    finish(work("--burst"))
+    assert [(one["value"], len(one["journal"])) for one in route.jobs] == [
+        ("a", 1),
+        ("b", 2),
+        ("c", 1),
+    ]
+    [letter] = api.all_items("q.dead")
+    assert letter["value"] == "a" and "the ack was refused: 'taken' must be" in letter["error"]
 
 
 def test_now_warns_of_a_job_that_returns_to_its_sleep_or_wait(jobs, api):

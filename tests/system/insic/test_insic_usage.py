@@ -342,7 +342,7 @@ def test_help_of_half_a_command(insic):
 def test_a_group_of_two_words_shows_only_its_commands(insic):
     usage = insic("help", "queue", "batch").text
     assert usage == insic("queue", "batch", "--help").text
-    assert usage.count("\n") == usage.count(" insic queue batch ") == 8
+    assert usage.count("\n") == usage.count(" insic queue batch ") == 9
     for words in [], ["sael", "b"]:
         run = insic("queue", "batch", *words)
         assert (run.status, run.error) == (2, f"Error: 'queue batch' needs a subcommand\n{usage}")
