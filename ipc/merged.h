@@ -2,8 +2,8 @@
  *
  * The entry has one part, an EACH. CALLS is a list of N commands, as in a transaction
  * (transaction.h), each of which may be in a wrapper. PLACES has a byte for each, which its result
- * repeats. Each call succeeds or fails alone, as if it were an entry of its own. In entries of 1.2.0
- * and 1.3.0, the EACH is in the wrapper instead.
+ * repeats. Each call succeeds or fails alone, as if it were an entry of its own. In entries of
+ * 1.2.0 and 1.3.0, the EACH is in the wrapper instead.
  *
  * So each call needs an index of its own. The leader appends N - 1 empty entries, the *fillers*,
  * directly before the entry. Call n, counted from 1, gets the entry's index - N + n. No state may

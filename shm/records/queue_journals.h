@@ -5,7 +5,7 @@
  *
  *   journals   id(8) offset(8)       -> entries     whole lines, from that byte of the journal on
  *              id(8) ff hash(16)     -> nothing     the SHA-256 of each identity among them
- *              id(8) fe              -> value       the job's first one, if a restart has replaced it
+ *              id(8) fe              -> value       the job's first, if a restart has replaced it
  *
  * A journal takes its id from those of queues, and shares their databases "owners" and "deleted".
  * So a job that moves copies none of these records. */

@@ -27,15 +27,16 @@ void drawn_settle(void);
 /* Visits the jobs of a queue in all states. `visit` may read from the transaction. */
 void drawn_scan(const char *key, void visit(MDB_txn *txn, const struct queue_job *job));
 
-/* Applies a command that must succeed, or fail with this error. Returns whether it has succeeded. */
+/* Applies a command that must succeed, or fail with this error. Returns whether it has
+ * succeeded. */
 bool drawn_apply(const struct command *command, int refusal);
 /* Pops a job of "q" with a short lease. It is valid until the next pop. */
 bool drawn_take(struct popped *out);
 /* Draws one of the last leases, which may have ended. Its job is zero before the first pop. */
 const struct popped *drawn_lease(void);
 
-/* Does one thing that keeps each job: nacks, refunds, extends, buries or retries, or lets time pass.
- * With `restarts`, the node may also restart, or continue from a snapshot. */
+/* Does one thing that keeps each job: nacks, refunds, extends, buries or retries, or lets time
+ * pass. With `restarts`, the node may also restart, or continue from a snapshot. */
 void drawn_disturb(bool restarts);
 
 #endif
