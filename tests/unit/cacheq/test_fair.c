@@ -128,7 +128,8 @@ static bool is_allowed(size_t key, bool surely)
         return listing.first[key].index != 0;
     if (model.max_leased != 0 && listing.leased[key] >= model.max_leased)
         return false;
-    if (surely && model.rate_limit != 0 && now_ms < model.changed_ms + 2 * LONGEST_RATE_MS)
+    if (surely && model.rate_limit != 0 &&
+        now_ms < model.changed_ms + 2 * (uint64_t)LONGEST_RATE_MS)
         return false;
     return model.rate_limit == 0 ||
            count_recent(key, model.rate_ms + (surely ? model.rate_ms / 15 : 0)) < model.rate_limit;

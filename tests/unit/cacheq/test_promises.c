@@ -415,7 +415,9 @@ Test(promises, a_replica_that_restarts_agrees)
 Test(promises, past_runs_explain_what_has_happened_to_each_job)
 {
     promises_observer = stories_judge;
-    for (unsigned seed = 1; seed <= rounds(18, 400); seed++) {
+    /* A late ack is rare, so some seeds need more rounds to meet enough of them. */
+    for (unsigned seed = 1; seed <= rounds(18, 400) || (stories_met.late_acks <= 5 && seed <= 60);
+         seed++) {
         stories_begin(seed);
         (void)run(seed, KEEPS_RUNS | (seed % 2 == 0 ? FULL_QUOTA : 0) |
                             (seed % 3 == 0 ? RESTARTS : 0) | (seed % 4 == 0 ? DELETED_TENANT : 0));
