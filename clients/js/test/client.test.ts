@@ -218,7 +218,8 @@ describe("arguments", () => {
       }
     }
     const internal = ["adopt", "changesQueue", "include", "prepare", "record", "seal", "send"];
-    expect(unguarded).toEqual(new Set(["close", "ackAttempt", ...internal]));
+    const ofAcks = ["ackAttempt", "keepOnlyAck", "pushesTo"];
+    expect(unguarded).toEqual(new Set(["close", ...ofAcks, ...internal]));
   });
 
   test("set and delete happen only if their conditions hold", async () => {

@@ -3,10 +3,10 @@ import { EventEmitter, on } from "node:events";
 import { setImmediate, setTimeout } from "node:timers/promises";
 import { runInNewContext } from "node:vm";
 
-import { InsiError, StepFailed, Suspended, type Job, type Tx } from "insi";
+import { InsiError, StepFailed, Suspended, type Client, type Job, type Tx } from "insi";
 import { expect, expectTypeOf, onTestFinished, test, vi } from "vitest";
 
-import { client, latch, shortenTimers } from "./helpers.js";
+import { client, latch } from "./helpers.js";
 
 let queues = 0;
 
@@ -23,12 +23,12 @@ async function pushed() {
 }
 
 /** Runs a worker for one run of a new job. The handler may stop that worker earlier. */
-async function workOnce(handler: (job: Job, stop: () => void) => unknown) {
+async function workOnce(handler: (job: Job, stop: () => void, db: Client) => unknown) {
   const { db, queue, id, stepsOf } = await pushed();
   const [stop, errors] = [new AbortController(), [] as string[]];
   const once = async (job: Job) => {
     try {
-      return await handler(job, () => stop.abort());
+      return await handler(job, () => stop.abort(), db);
     } finally {
       stop.abort();
     }
@@ -70,19 +70,22 @@ test("a sleep that nobody awaits does not end the process, or let its job be ack
   expect([errors, item?.error]).toEqual([[NOT_AWAITED], NOT_AWAITED]);
 });
 
-test("after a swallowed suspension, no step runs, and nothing commits or is reported", async () => {
-  const [work, caught] = [vi.fn(), [] as unknown[]];
-  const { db, errors, item } = await workOnce(async (job) => {
-    job.tx.add("swallowed", 1);
-    await job.sleep("nap", 600).catch((error: unknown) => caught.push(error));
-    await job.step("mail", work).catch((error: unknown) => caught.push(error));
-  });
-  expect(caught).toEqual([expect.any(Suspended), expect.any(Suspended)]);
-  expect(caught[0]).not.toBeInstanceOf(InsiError);
-  expect([errors, work.mock.calls]).toEqual([[], []]);
-  expect(item).toMatchObject({ state: "delayed", attempts: 0 });
-  expect(await db.counter("swallowed").get()).toBe(0n);
-});
+test.for(["returns", "acknowledges"])(
+  "a handler that swallows its suspension and %s makes a dead letter",
+  async (way) => {
+    const [work, caught] = [vi.fn(), [] as unknown[]];
+    const { db, errors, isDead } = await workOnce(async (job) => {
+      job.tx.add("swallowed", 1);
+      await job.sleep("nap", 600).catch((error: unknown) => caught.push(error));
+      await job.step("mail", work).catch((error: unknown) => caught.push(error));
+      if (way === "acknowledges") await job.ack();
+    });
+    expect(caught).toEqual([expect.any(Suspended), expect.any(Suspended)]);
+    expect(caught[0]).not.toBeInstanceOf(InsiError);
+    expect([errors, isDead]).toEqual([[expect.stringContaining("ignored Suspended")], true]);
+    expect([work.mock.calls, await db.counter("swallowed").get()]).toEqual([[], 0n]);
+  },
+);
 
 test("a Suspended that the handler has made itself fails the attempt", async () => {
   const { item } = await workOnce(async (job) => {
@@ -436,33 +439,73 @@ test("a step that gives up after the loss of its lease has not failed for good",
   await expect(job.ack()).rejects.toThrow("interrupted");
 });
 
-test("at a stop, Suspended waits for the running steps, so that no cleanup cuts them short", async () => {
-  const [cleanup, mailed] = [new AbortController(), vi.fn()];
-  const mail = () => setTimeout(50, 0, { signal: cleanup.signal }).then(mailed, String);
-  const { steps } = await workOnce(async (job, stop) => {
-    const first = job.step("ada", mail);
+type Combine = (calls: Promise<unknown>[]) => Promise<unknown>;
+
+test.for<[string, Combine]>([
+  ["all", (calls) => Promise.all(calls)],
+  ["allSettled", (calls) => Promise.allSettled(calls)],
+  ["race", (calls) => Promise.race(calls)],
+  ["any", (calls) => Promise.any(calls)],
+])("after a stop has refused a step, no outcome reaches Promise.%s", async ([, combine]) => {
+  const [warnings, reached] = [captureWarnings(), vi.fn()];
+  const { errors, item, steps } = await workOnce(async (job, stop) => {
+    const running = [
+      job.step("mail", () => setImmediate()),
+      job.step("pay", () => setImmediate().then(decline)),
+      job.step("book", () => setImmediate().then(decline), { tries: 1 }),
+    ];
     stop();
-    await Promise.all([first, job.step("bob", mail), job.step("eve", mail)]).finally(() =>
-      cleanup.abort(),
-    );
+    await combine([...running, job.step("ship", reached)]).finally(reached);
   });
-  expect([steps, mailed.mock.calls.length]).toEqual([["ada"], 1]);
+  expect([errors, reached.mock.calls, steps]).toEqual([[], [], ["mail"]]);
+  expect(item).toMatchObject({ state: "ready", attempts: 0 });
+  expect(warnings()).toEqual(Array(2).fill(expect.stringContaining("declined")));
 });
 
-test("at a stop, all refused calls together wait for ten seconds", async () => {
-  const timers = shortenTimers(10);
-  const [cleanedUp, cleanUp] = latch();
+test("a running step finishes its inner ones after a stop has refused its neighbour", async () => {
   const { steps } = await workOnce(async (job, stop) => {
-    const endless = job.step("endless", () => cleanedUp);
+    const outer = job.step("outer", () => setImmediate().then(() => job.step("inner", () => 1)));
     stop();
-    for (const name of ["ada", "bob"]) await job.step(name, () => 1).catch(String);
-    cleanUp();
-    await endless;
+    await Promise.all([outer, job.step("next", () => 1)]);
   });
-  expect([steps, timers.count]).toEqual([["endless"], 1]);
+  expect(steps).toEqual(["inner", "outer"]);
 });
 
-test("a running step may still fail its job after a suspension", async () => {
+test("a step that swallows the error of an inner one at a stop is not recorded", async () => {
+  const { item, steps } = await workOnce((job, stop) =>
+    job.step("trip", () => job.step("book", () => (stop(), decline()), { tries: 1 }).catch(String)),
+  );
+  expect([item?.state, item?.attempts, steps]).toEqual(["ready", 0, undefined]);
+});
+
+test.for(["returns", "acknowledges"])(
+  "a handler that %s without awaiting a step that a stop has refused keeps its job",
+  async (way) => {
+    const { item } = await workOnce(async (job, stop) => {
+      stop();
+      void job.step("mail", () => 1);
+      if (way === "acknowledges") await job.ack();
+    });
+    expect(item).toMatchObject({ state: "ready", attempts: 0 });
+  },
+);
+
+test("a stop releases the run's locks after its running steps, and ends its heartbeat", async () => {
+  let beat = () => Promise.resolve();
+  const { db, item, steps } = await workOnce(async (job, stop, db) => {
+    beat = () => job.extend(600);
+    await using lock = await db.lock("of a run");
+    const running = job.step("book", () => setTimeout(50).then(() => lock.lost.throwIfAborted()));
+    stop();
+    await Promise.all([running, job.step("ship", () => 1)]);
+  });
+  await beat();
+  expect(await Array.fromAsync(db.locks("of a run"))).toEqual([]);
+  const job = await db.queue(`steps ${queues}`).pop();
+  expect([job?.id, steps]).toEqual([item?.id, ["book"]]);
+});
+
+test("a running step may still fail its job after a stop has refused another", async () => {
   const { isDead } = await workOnce(async (job, stop) => {
     const [isScreening, beginScreening] = latch();
     const verdict = isScreening.then(() => job.fail("fraud")); // outside the step's async context
@@ -497,21 +540,30 @@ test("a retry loop that gives up still reaches the end of its handler", async ()
   expect(item).toMatchObject({ state: "delayed", attempts: 0 });
 });
 
-test("a result that loses its content in JSON gets one warning for each type", async () => {
-  const warnings = captureWarnings();
+test("what JSON would empty may pass unread, but throws when it is read", async () => {
   class Order {
     id = 9;
   }
-  const job = (await (await pushed()).queue.pop()) as Job;
-  const response = await job.step("notify", () => new Response());
-  expectTypeOf(response).toBeUnknown();
-  await job.step("remind", () => new Response());
-  await job.step("pay", () => ({ error: Object.assign(new Error("declined"), { code: 51 }) }));
-  await job.step("load", () => [new Order(), new Date(), {}, [], Object.create(null) as object]);
-  expect(warnings()).toEqual([
-    expect.stringMatching(/Response.*'notify'/),
-    expect.stringMatching(/Error.*'pay'/),
-  ]);
+  const { errors, item } = await workOnce(async (job) => {
+    const response = await job.step("outer", () => job.step("notify", () => new Response()));
+    expectTypeOf(response).toBeUnknown();
+    expect(() => (response as Response).ok).toThrow("cannot store the type Response");
+    const { id, error } = await job.step("pay", () => ({ id: 7, error: new Error("declined") }));
+    expect(() => error instanceof Error).toThrow("cannot store the type Error");
+    const whole = await job.step("load", () => [new Order(), {}, Object.create(null) as object]);
+    expect([id, whole]).toEqual([7, [{ id: 9 }, {}, {}]]);
+    return response;
+  });
+  expect([errors, item]).toEqual([[], undefined]);
+});
+
+test("a Response of 400 or more is the error of its step, wherever the result has it", async () => {
+  const refusal = new Response("", { status: 400 });
+  for (const result of [refusal, [new Response(), { refusal }]]) {
+    const { item, steps } = await workOnce((job) => job.step("notify", () => result));
+    expect(item?.error).toMatch(/^.*status 400[^]*\nIn step 'notify'$/);
+    expect([item?.state, steps]).toEqual(["delayed", undefined]);
+  }
 });
 
 test("options in the place of a signal's data get a warning", async () => {

@@ -129,6 +129,19 @@ class Run:
         assert is_suspension(self.outcome()), self.ask.error or self.ask.results
         self.reraise()
 
+    @property
+    def sees_stops(self):
+        """Whether the handler gets an error from a step that a stop refuses."""
+        return self.ask.driver.name != "js"
+
+    def ends_at_stop(self, work):
+        """A stop has refused a step. A handler that learns of that passes it on."""
+        if self.sees_stops:
+            assert is_suspension(self.outcome())
+            self.reraise()
+        work.result()
+        assert self.arrivals.empty(), "the handler must not continue"
+
     def reraise(self):
         self.end(**{"raise": True})
 

@@ -208,6 +208,11 @@ def refuse_a_neighbour(jobs, proxy):
     return work, run, running
 
 
+def needs_error_at_stop(run):
+    if not run.sees_stops:
+        pytest.skip("in this library, a step that a stop refuses never returns")
+
+
 @also_green
 def test_a_worker_that_stops_finishes_its_step_and_hands_the_job_on(db, api, driver):
     jobs, job = begin(db)
@@ -215,9 +220,7 @@ def test_a_worker_that_stops_finishes_its_step_and_hands_the_job_on(db, api, dri
     running.answer(calls=EFFECT)
     run.results()
     run.start(step("b", tries=1))
-    assert is_suspension(run.outcome())
-    run.reraise()
-    work.result()
+    run.ends_at_stop(work)
     assert steps_of(item := find(api, job)) == ["a"] and item["state"] == "ready"
     assert reading.counter(api, "effects") == 1 and not driver.log()
     assert Player(jobs).next().attempt == 1
@@ -227,6 +230,7 @@ def test_a_handler_may_fail_its_job_after_the_stop_has_refused_a_step(db, api):
     """It may have undone the finished steps, so the job must not continue."""
     jobs, job = begin(db, max_attempts=5)
     work, run, (running,) = stop_during(jobs, [step("a")], ["a"])
+    needs_error_at_stop(run)
     running.answer()
     run.results()
     run.start(step("b"))
@@ -242,10 +246,11 @@ def test_a_step_that_the_stop_refuses_waits_for_the_running_ones(db, api, proxy)
     work, run, running = refuse_a_neighbour(jobs, proxy)
     assert run.is_waiting(db)
     running.answer()
-    assert is_suspension(run.outcome()) and steps_of(find(api, job)) == ["a", "running"]
-    run.reraise()
+    if run.sees_stops:
+        assert is_suspension(run.outcome()) and steps_of(find(api, job)) == ["a", "running"]
+        run.reraise()
     work.result()
-    assert find(api, job)["state"] == "ready"
+    assert steps_of(item := find(api, job)) == ["a", "running"] and item["state"] == "ready"
 
 
 @pytest.mark.long
@@ -253,6 +258,7 @@ def test_a_step_that_the_stop_refuses_waits_for_the_running_ones(db, api, proxy)
 def test_all_refused_steps_together_wait_for_less_than_the_grace_of_kubernetes(db, api, proxy):
     jobs, job = begin(db)
     work, run, running = refuse_a_neighbour(jobs, proxy)
+    needs_error_at_stop(run)
     began = time.monotonic()
     for name in "bcd":
         assert is_suspension(run.outcome())
@@ -270,8 +276,9 @@ def test_a_running_step_may_fail_its_job_after_the_stop_has_refused_another(db, 
     _, run, running = refuse_a_neighbour(jobs, proxy)
     db("set", key="meanwhile", value="1")  # the refusal comes before this write has ended
     running.answer(dead="fraud")
-    assert run.outcome().error
-    run.reraise()
+    if run.sees_stops:
+        assert run.outcome().error
+        run.reraise()
     assert "fraud" in wait_dead(api, job)["error"]
 
 

@@ -273,8 +273,9 @@ def test_a_stop_uses_no_try_and_makes_no_dead_letter(db, api, error):
     if error == "final":
         run.failure()
         run.start(step("undo"))
-    assert is_suspension(run.outcome())
-    run.end(**{"final": "hopeless"} if error == "final" else {"raise": True})
+    if run.sees_stops:
+        assert is_suspension(run.outcome())
+        run.end(**{"final": "hopeless"} if error == "final" else {"raise": True})
     work.result()
     assert steps_of(item := find(api, job)) == ["#failed book"] * (error == "final")
     assert (item["state"], item["attempts"]) == ("ready", 0)

@@ -3,7 +3,7 @@ import { createReadStream, createWriteStream, readFileSync } from "node:fs";
 import { PassThrough, Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 
-import { BadRequest, Conflict, connect, NotFound, StepFailed, Unavailable } from "insi";
+import { BadRequest, Cancelled, Conflict, connect, NotFound, StepFailed, Unavailable } from "insi";
 
 const objects = new Map(); // by the id of the request that returned them
 const stoppers = new Map(); // by the id of a call that lasts
@@ -46,9 +46,13 @@ const deadline = (a) => ({
   signal: a.deadline && AbortSignal.timeout(Math.ceil(a.deadline * 1000)),
 });
 const pushOptions = (a) => ({
-  ...pick(a, "delay", "priority", "unique", "headers"),
+  ...pick(a, "delay", "priority", "unique", "headers", "once"),
   orderKey: a.order_key,
   ...followUp(a),
+});
+const startOptions = (a) => ({
+  ...pick(a, "unique", "optional", "priority", "headers"),
+  start: a.start === undefined ? undefined : valueIn(a.start),
 });
 const beginOptions = (a) => ({
   finalQueue: objects.get(a.then),
@@ -110,16 +114,19 @@ async function playStep(id, run, job, step, tx) {
   addCalls(job.tx, answer.job_calls ?? []);
   addCalls(tx, answer.calls ?? []);
   await obey(job, answer);
-  return answer.unstorable ? 1n : answer.result;
+  return answer.unstorable ? NaN : answer.result;
 }
 
 /** Performs the actions of an answer, and resolves to the answer about their outcome. */
-async function act(id, run, job, { calls = [], do: actions, settle }) {
+async function act(id, run, job, { calls = [], do: actions, settle, ...others }) {
   const perform = (action) => ACTIONS[action.op](action);
   const ACTIONS = {
-    step: (a) => job.step(a.name, (tx) => playStep(id, run, job, a.name, tx), { tries: a.tries }),
+    step: (a) =>
+      job.step(a.name, (tx) => playStep(id, run, job, a.name, tx), pick(a, "tries", "added")),
     sleep: (a) => job.sleep(a.name, a.duration),
     wait: (a) => job.wait(a.name, a.timeout),
+    lock: async (a) => keep(`${run} ${a.name}`, await objects.get(a.client).lock(a.name)),
+    unlock: (a) => objects.get(`${run} ${a.name}`).release(),
     async branch(a) {
       const results = [];
       for (const action of a.do) results.push(await perform(action));
@@ -127,6 +134,7 @@ async function act(id, run, job, { calls = [], do: actions, settle }) {
     },
   };
   addCalls(job.tx, calls);
+  restart(job, others);
   const begun = actions.map(perform);
   if (settle) await Promise.allSettled(begun);
   const outcome = await Promise.all(begun).then(
@@ -156,7 +164,13 @@ async function ask(id, question, job, isBlind) {
   return answer.value === undefined ? undefined : valueIn(answer.value);
 }
 
+function restart(job, { restart: value }) {
+  if (value !== undefined) job.restart(value === true ? undefined : valueIn(value));
+}
+
 async function obey(job, answer) {
+  restart(job, answer);
+  if (answer.set_result !== undefined) job.setResult(answer.set_result);
   if (answer.held) {
     const tx = objects.get(answer.client)?.tx() ?? job.tx;
     const commit = addCalls(tx.holds(job), answer.held).commit();
@@ -166,10 +180,12 @@ async function obey(job, answer) {
     void addCalls(objects.get(answer.client).tx().holds(job), [call]).commit();
   }
   if (answer.ack) await job.ack();
+  if (answer.nack !== undefined) await job.nack({ delay: answer.nack });
   if (answer.postpone !== undefined) await job.postpone(answer.postpone);
   if (answer.dead !== undefined) await job.fail(answer.dead);
   if (answer.fail !== undefined) throw new Error(answer.fail);
   if (answer.final !== undefined) throw new StepFailed(answer.final);
+  if (answer.cancelled) throw new Cancelled("passed on");
   if (answer.crash !== undefined) crash(answer.crash);
 }
 
@@ -190,7 +206,10 @@ const TX_CALLS = {
   counter_get: (tx, a) => tx.counterGet(a.key),
   delete_prefix: (tx, a) => tx.deletePrefix(a.prefix),
   now: (tx, a) => tx.now(objects.get(a.queue), a.ids),
-  signal: (tx, a) => tx.signal(objects.get(a.queue), a.id, a.name, a.data, { unique: a.unique }),
+  signal: (tx, a) =>
+    tx.signal(objects.get(a.queue), a.id, a.name, a.data, pick(a, "unique", "optional")),
+  signal_by_key: (tx, a) =>
+    tx.signalByKey(objects.get(a.queue), a.order_key, a.name, a.data, startOptions(a)),
   retry: (tx, a) => tx.retry(objects.get(a.queue), a.ids),
   move: (tx, a) => tx.move(objects.get(a.queue), a.to, a.ids),
   remove: (tx, a) => tx.remove(objects.get(a.queue), a.ids),
@@ -312,7 +331,8 @@ const OPERATIONS = {
   "queue.now": (queue, a) => queue.now(a.ids),
   "queue.signal": (queue, a) => queue.signal(a.id, a.name, a.data, { unique: a.unique }),
   "queue.signal_by_key": (queue, a) =>
-    queue.signalByKey(a.order_key, a.name, a.data, { unique: a.unique }),
+    queue.signalByKey(a.order_key, a.name, a.data, startOptions(a)),
+  "queue.cancel": (queue, a) => queue.cancel(a.id),
   async "queue.pop"(queue, a, id) {
     const job = await queue.pop({ ...a, signal: signalOf(id) });
     return keep(id, job, jobOut(job));

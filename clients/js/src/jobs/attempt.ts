@@ -2,13 +2,14 @@
 
 import { describe } from "./describe.js";
 import { InsiError, LeaseLost } from "../errors.js";
+import type { RunLock } from "./isolation.js";
 import type { Job } from "./job.js";
-import type { JournalEntry } from "./journal.js";
+import type { Journal, JournalEntry } from "./journal.js";
 import { Lease, type Terms } from "../lease.js";
 import { pickOptions, secondsOf } from "../options.js";
 import { Refusals } from "./refusals.js";
 import { resultKey } from "./result.js";
-import { backoff, now, Scope, sleep, type Seconds } from "../time.js";
+import { backoff, LONGEST_DELAY, now, Scope, sleep, type Seconds } from "../time.js";
 import type { JobHeaders, Span } from "../net/tracer.js";
 import { Tx } from "../transaction.js";
 import { post, type CallOptions, type Transport } from "../net/transport.js";
@@ -55,8 +56,10 @@ export interface NackOptions extends CallOptions {
 
 /** All that an attempt knows of its steps. */
 interface StepsOfAttempt {
+  readonly journal: Journal;
   readonly isWorking: boolean;
   checkComplete(): void;
+  stepOf(error: unknown): string | undefined;
 }
 
 /** The seconds for which a commit that gets 507 is retried. */
@@ -106,8 +109,18 @@ export class Attempt {
   deadline = Infinity;
   /** The seconds of a lease that outlasts the stall of an earlier run, or 0. */
   leastLease = 0;
+  /** The locks that a worker's handler has taken, and still holds. */
+  readonly locks = new Set<RunLock>();
   readonly #transport: Transport;
   #steps: StepsOfAttempt | undefined;
+  /** The ack's field `restart` or `remove`. */
+  #ending: object | undefined;
+  /** The fields of an earlier attempt's ack, if this one only commits its work. */
+  #adoptedFields: object | undefined;
+  /** A pause has ended the run. The worker must postpone the job until then. */
+  #wakeTime: number | undefined;
+  readonly #left = Promise.withResolvers<undefined>();
+  #isLeft = false;
   #isSettled = false;
   #wasReturned = false;
   #isDropped = false;
@@ -148,6 +161,21 @@ export class Attempt {
     this.lease.lose(error);
   }
 
+  /** Makes the worker continue without the handler, as if its process had ended. */
+  leave(): void {
+    this.#isLeft = true;
+    this.#left.resolve(undefined);
+  }
+
+  get isLeft(): boolean {
+    return this.#isLeft;
+  }
+
+  /** Resolves at `leave`. */
+  get left(): Promise<undefined> {
+    return this.#left.promise;
+  }
+
   /**
    * Makes a call for this job, which a worker repeats while a proxy refuses it. A call that
    * blocks other jobs is repeated only as long as at a stop.
@@ -185,6 +213,34 @@ export class Attempt {
     return this.#steps?.isWorking ?? false;
   }
 
+  /** Postpones the job for a pause, but in a worker only after its handler, which may yet do harm. */
+  async suspend(seconds: number): Promise<void> {
+    this.#checkTime();
+    this.#drop();
+    this.#wakeTime = now() + seconds;
+    if (!this.consumer.isWorker) await this.finishSuspension();
+  }
+
+  /** Whether the job waits for `finishSuspension`. */
+  get isSuspended(): boolean {
+    return this.#wakeTime !== undefined;
+  }
+
+  finishSuspension(options?: CallOptions): Promise<void> {
+    const left = Math.max((this.#wakeTime ?? 0) - now(), 0);
+    const delay = Math.min(Math.ceil(left * 1000) / 1000, LONGEST_DELAY);
+    return (this.returning = this.#return(() => ({ delay, counts: false }), options));
+  }
+
+  /** A handler that completes a suspended run has taken the pause for a failure, or ignored it. */
+  async checkNotSuspended(): Promise<void> {
+    if (!this.isSuspended) return;
+    const harm = "the handler has ignored Suspended, and may have undone its steps";
+    const error = new TypeError(`${harm}; await each sleep or wait, and let that error pass`);
+    await this.fail(error);
+    throw error;
+  }
+
   // ---- the lease
 
   /** The signal for the handler. The library's own checks use `lease.lost`. */
@@ -202,6 +258,8 @@ export class Attempt {
   }
 
   async extend(lease: number, options?: CallOptions): Promise<void> {
+    // The `finally` that ends a heartbeat has not run, and the cluster would lease the job again.
+    if (this.#isLeft && this.returning) return;
     this.#checkTime();
     const ttl = this.leastLease ? Math.max(lease, this.leastLease) : lease;
     const fields = { key: this.queue, id: this.id, lease: ttl };
@@ -264,14 +322,50 @@ export class Attempt {
     if (this.consumer.results === undefined) {
       throw new TypeError(`the queue '${this.queue}' keeps no results; open it with { results }`);
     }
-    if (this.#isSettled) throw new TypeError("the job is over; set its result before the ack");
+    this.#checkForAck("setResult");
     this.result = value;
+  }
+
+  restart(value: Value): void {
+    this.#checkForAck("restart");
+    this.#ending = encode({ restart: value });
+  }
+
+  get restarts(): boolean {
+    return this.#ending !== undefined && "restart" in this.#ending;
+  }
+
+  #checkForAck(call: string): void {
+    // The next run would skip the step, and so lack this call.
+    if (this.isInStep) throw new TypeError(`${call} came during a step; return the value from it`);
+    if (this.#isSettled || this.#isDropped) {
+      throw new TypeError(`the job is over; call ${call} before the ack`);
+    }
+  }
+
+  /** The job was cancelled. Unlike a removal, an ack respects the lease, and later messages. */
+  removeAtAck(): void {
+    this.tx.keepOnlyAck();
+    this.#ending = { remove: true };
+  }
+
+  /** The further fields of the ack in this transaction. Without any, it can share a request. */
+  ackFields(tx = this.tx): object {
+    const read = this.#steps?.journal.signalsRead(this.restarts, tx.pushesTo(this.queue));
+    return this.#adoptedFields ?? { ...this.#ending, ...read };
+  }
+
+  /** Takes the ack that an earlier attempt could not commit. */
+  adopt(earlier: Attempt): void {
+    this.result = earlier.result;
+    this.#ending = earlier.#ending;
+    this.#adoptedFields = earlier.ackFields();
   }
 
   /** The call that stores the result, if the queue keeps results and this one is a value. */
   resultCall(): object | undefined {
     const ttl = this.consumer.results;
-    if (ttl === undefined) return undefined;
+    if (ttl === undefined || this.#ending) return undefined;
     try {
       const value = encode({ value: (this.result ?? "") as Value });
       return { call: "/cache/set", key: resultKey(this.queue, this.job.id), ...value, ttl };
@@ -292,6 +386,7 @@ export class Attempt {
 
   /** The ack of the handler. */
   async ack(options?: CallOptions): Promise<void> {
+    if (this.isSuspended) await this.checkNotSuspended();
     await (this.#ownAck = this.#noteSeenFailure(this.complete(options)));
   }
 
@@ -301,7 +396,8 @@ export class Attempt {
     this.#steps?.checkComplete();
     this.tx.seal();
     if (this.lease.commits) await this.lease.commits;
-    const isPlain = this.tx.size === 1 && this.consumer.results === undefined;
+    const hasFields = Object.keys(this.ackFields()).length > 0;
+    const isPlain = this.tx.size === 1 && this.consumer.results === undefined && !hasFields;
     const share = options?.signal ? undefined : this.consumer.ack; // A signal ends all acks.
     const ack = () => {
       this.checkMayAck(); // The handler's time may end between two attempts.
@@ -335,25 +431,28 @@ export class Attempt {
 
   /** The nack of the worker, which also follows a timeout. */
   async failAttempt(given?: NackOptions): Promise<void> {
+    if (this.isSuspended) return this.finishSuspension({ signal: given?.signal });
     this.noteFailure(given?.error ?? "the job was returned");
     this.settle();
     this.#wasReturned = true; // The cluster would still take an ack.
     const names = ["delay", "error", "signal"];
     const options: NackOptions = pickOptions(`nack({ ${names.join(", ")} })`, given, names);
     const { delay, error } = options;
-    const fields = { delay, error: error === undefined ? undefined : describe(error) };
+    const fields = { delay, error: this.#describe(error) };
     await this.lease.endRenewals();
     await this.#sendNack(fields, options);
   }
 
   async postpone(delay: Seconds, options?: CallOptions): Promise<void> {
+    this.#checkTime();
     const fields = () => ({ delay: secondsOf("postpone", delay), counts: false });
     await (this.returning = this.#return(fields, options));
   }
 
   async fail(error: unknown, options?: CallOptions): Promise<void> {
+    this.#checkTime();
     this.noteFailure(error);
-    const fields = { dead: true, error: error === undefined ? undefined : describe(error) };
+    const fields = { dead: true, error: this.#describe(error) };
     await (this.returning = this.#return(() => fields, options));
   }
 
@@ -366,7 +465,7 @@ export class Attempt {
 
   /** If the nack fails, the job stays open, so that a worker counts the attempt as failed. */
   async #return(fields: () => object, options?: CallOptions): Promise<void> {
-    this.#checkTime();
+    this.#wakeTime = undefined;
     this.#drop();
     await this.lease.endRenewals();
     await this.#sendNack(fields(), options);
@@ -377,6 +476,10 @@ export class Attempt {
   #drop(): void {
     this.#isDropped = this.#wasReturned = true;
     this.tx.seal();
+  }
+
+  #describe(error: unknown): string | undefined {
+    return error === undefined ? undefined : describe(error, this.#steps?.stepOf(error));
   }
 
   #sendNack(fields: object, options: CallOptions | undefined): Promise<void> {

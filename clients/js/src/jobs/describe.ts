@@ -51,8 +51,14 @@ function causesOf(error: unknown): string {
     .join("");
 }
 
-/** The text, the causes, the user's own frame, and the innermost others that fit. */
-export function describe(error: unknown): string {
+/** `step` is the one whose error this is. The console looks for its line. */
+export function describe(error: unknown, step?: string): string {
+  const line = step ? `\nIn step '${cut(step, LONGEST_CAUSE).replaceAll("\n", " ")}'` : "";
+  return describeIn(MOST_BYTES - sizeOf(line), error) + line;
+}
+
+/** The text, the causes, the user's own frame, and the innermost others that fit in `most` bytes. */
+function describeIn(most: number, error: unknown): string {
   let text = "an error without a text";
   let frames: string[] = [];
   let causes = "";
@@ -68,11 +74,11 @@ export function describe(error: unknown): string {
   } catch {
     // A faulty error must not prevent the nack.
   }
-  if (!causes && sizeOf(text.split("\n", 1).join()) >= MOST_BYTES) return cut(text, MOST_BYTES);
+  if (!causes && sizeOf(text.split("\n", 1).join()) >= most) return cut(text, most);
   // Programs may parse the text, so it yields to the rest only if it must be cut anyway.
-  const textBytes = sizeOf(text) <= MOST_BYTES ? sizeOf(text) : SHORTEST_MESSAGE;
-  causes = cut(causes, MOST_BYTES - textBytes);
-  let space = MOST_BYTES - sizeOf(causes);
+  const textBytes = sizeOf(text) <= most ? sizeOf(text) : SHORTEST_MESSAGE;
+  causes = cut(causes, most - textBytes);
+  let space = most - sizeOf(causes);
   const own = frames.findIndex(
     (frame) => !FOREIGN_FRAME.test(frame) && sizeOf(frame) <= space - textBytes,
   );

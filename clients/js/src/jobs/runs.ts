@@ -10,7 +10,17 @@ export interface RunsOptions extends CallOptions {
 }
 
 export type Outcome =
-  "failed" | "completed" | "dead" | "expired" | "removed" | "moved" | "cancelled";
+  "failed" | "completed" | "restarted" | "dead" | "expired" | "removed" | "moved" | "cancelled";
+
+/** A step or a signal in the journal of a past run. */
+export interface RunEntry {
+  step: string | undefined;
+  signal: string | undefined;
+  /** The first line of an error, for the steps `#try N NAME` and `#failed NAME`. */
+  error: string | undefined;
+  /** No wait has taken this signal. */
+  unread: boolean;
+}
 
 type RunBody = Pick<Run, "job" | "outcome" | "attempt" | "consumer" | "error" | "held" | "age"> & {
   ended_ago: number;
@@ -21,6 +31,7 @@ type RunBody = Pick<Run, "job" | "outcome" | "attempt" | "consumer" | "error" | 
   priority?: number;
   order_key?: string;
   headers?: JobHeaders;
+  journal?: { step?: string; signal?: string; value?: string; unread?: boolean }[];
 };
 
 /** The record that an attempt has failed, or that a job has left its queue. */
@@ -45,6 +56,8 @@ export class Run extends Payload<Value | undefined> {
   readonly priority: number;
   readonly orderKey: string | undefined;
   readonly headers: JobHeaders;
+  /** The newest steps and signals of a job that has left or restarted. */
+  readonly journal: RunEntry[];
 
   /** @internal */
   constructor(body: RunBody) {
@@ -62,6 +75,9 @@ export class Run extends Payload<Value | undefined> {
     this.priority = body.priority ?? 0;
     this.orderKey = body.order_key;
     this.headers = body.headers ?? {};
+    this.journal = (body.journal ?? []).map(({ step, signal, value, unread = false }) => {
+      return { step, signal, error: value && String(JSON.parse(value)), unread };
+    });
   }
 }
 
