@@ -54,7 +54,7 @@ static int keyed_scan_holder(struct keyed_scan *scan)
 static int keyed_scan_listed(struct keyed_scan *scan, bool are_dead)
 {
     struct queue_place *place = &scan->keyed->place;
-    uint8_t bytes[QUEUE_ORDER_KEY_BYTES];
+    uint8_t bytes[QUEUE_ORDER_KEY_BYTES] = {};
     struct queue_job job;
 
     while (are_dead || keyed_wants(scan, QUEUE_BLOCKED)) {
