@@ -95,8 +95,8 @@ func ExampleClient_Lock() {
 	}
 	defer lock.Release()
 	_, err = db.Tx().Holds(lock).Set("report", []byte("all is well")).Commit(lock.Context())
-	fmt.Println(err)
-	// Output: <nil>
+	fmt.Println(err, lock.Release()) // ErrLockLost if others may have held it meanwhile
+	// Output: <nil> <nil>
 }
 
 func ExampleClient_Subscribe() {

@@ -3,9 +3,11 @@ package insi
 import (
 	"cmp"
 	"context"
+	"errors"
 	"iter"
 	"math"
 	"net/url"
+	"sync/atomic"
 	"time"
 )
 
@@ -23,8 +25,9 @@ type Lock struct {
 	// Fence grows with each acquisition. Another store can refuse a smaller one than its last.
 	Fence uint64
 
-	lease lease
-	stop  func() error
+	lease      lease
+	stop       func() error
+	isReleased atomic.Bool
 }
 
 // Lock waits in line for a lock, also through outages and while a proxy refuses all acquisitions.
@@ -72,11 +75,7 @@ func (c *Client) TryLock(ctx context.Context, key string, options LockOptions) (
 
 func (c *Client) acquire(ctx context.Context, key string, options LockOptions, wait time.Duration) (*Lock, error) {
 	take := func(ctx context.Context, w waiter) (*Lock, error) { return c.hold(ctx, w, key, options) }
-	return obtain(ctx, c, wait, take, func(late *Lock) {
-		if err := late.Release(); err != nil {
-			c.report("cannot give a lock back", err, "key", key)
-		}
-	})
+	return obtain(ctx, c, wait, take, func(late *Lock) { _ = late.Release() }) // it has protected nothing
 }
 
 // hold acquires a lock, and starts its renewals.
@@ -106,7 +105,12 @@ func (c *Client) hold(ctx context.Context, w waiter, key string, options LockOpt
 		l.lease.end() // before anybody else can get the lock
 		ctx, cancel := context.WithDeadline(context.Background(), *l.lease.deadline.Load())
 		defer cancel()
-		return c.renew(ctx, "/lock/release", fields{"key": key, "fence": granted.Fence}, ttl)
+		err := c.renew(ctx, "/lock/release", fields{"key": key, "fence": granted.Fence}, ttl)
+		if err != nil && !errors.Is(err, ErrLockLost) {
+			c.report("cannot release a lock, which will expire", err, "key", key)
+			return nil
+		}
+		return err
 	})
 	if err != nil {
 		l.lease.end()
@@ -124,9 +128,18 @@ func (l *Lock) Context() context.Context { return l.lease.ctx }
 // first moment after a pause of the process.
 func (l *Lock) Lost() bool { return l.lease.err() != nil }
 
-// Release gives the lock up. It returns [ErrLockLost] if the lock was lost before. It takes no
-// context, so that it works in a defer after a cancellation, and lasts for the ttl at most.
-func (l *Lock) Release() error { return l.stop() }
+// Release gives the lock up. Check its error: the first call returns [ErrLockLost] if the lock was
+// lost before, so that others may have held it. A lock that cannot be released expires, and Release
+// only logs that.
+//
+// It takes no context, so that it works in a defer after a cancellation, and lasts for the ttl at
+// most.
+func (l *Lock) Release() error {
+	if err := l.stop(); !l.isReleased.Swap(true) {
+		return err
+	}
+	return nil
+}
 
 // A LockInfo is a lock as a list shows it.
 type LockInfo struct {

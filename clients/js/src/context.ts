@@ -14,7 +14,7 @@ export class Context {
   readonly publishes: OrderedWrites;
   readonly pushes: OrderedWrites;
   /** The functions that release the locks and registrations which the client holds. */
-  readonly held = new Set<() => Promise<void>>();
+  readonly held = new Set<() => Promise<unknown>>();
   /** For the key of each running schedule, the signal that stops it. */
   readonly schedules = new Map<string, AbortSignal>();
   readonly #settings: Settings;

@@ -55,6 +55,11 @@ export class Lease {
     return this.#lost.signal;
   }
 
+  /** Whether the time has run out, also if the lease has ended earlier. */
+  get isOver(): boolean {
+    return now() >= this.#end;
+  }
+
   get ttl(): number {
     return this.#terms.ttl;
   }

@@ -698,6 +698,27 @@ test.each([
   expect(held).toEqual([name + suffix]);
 });
 
+test("only a listener that has heard the loss of a lock spares its release the error", async () => {
+  const db = client();
+  async function take(ttl: number) {
+    const lock = await db.lock("heard", { ttl });
+    await db.call("/lock/release", { key: lock.key, fence: lock.fence });
+    return lock;
+  }
+  const heard = await take(3);
+  await once(heard.lost, "abort");
+  await heard.release();
+
+  const early = await take(300); // Only the release finds the loss.
+  early.lost.addEventListener("abort", () => undefined);
+  await expect(early[Symbol.asyncDispose]()).rejects.toThrow(LockLost);
+
+  const left = await take(3);
+  await db.get("k", { signal: left.lost });
+  await once(AbortSignal.any([left.lost]), "abort"); // This adds no listener.
+  await expect(left.release()).rejects.toThrow(LockLost);
+});
+
 describe("blobs", () => {
   test("any source can be uploaded", async () => {
     const db = client();

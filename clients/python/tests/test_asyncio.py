@@ -185,6 +185,15 @@ async def test_a_burst_of_calls_needs_few_connections(db):
 
 
 @with_client
+async def test_the_block_of_a_lost_lock_raises_unless_it_has_its_own_exception(db):
+    for expected in insi.LockLost, KeyError:
+        with pytest.raises(expected):
+            async with db.lock("l") as lock:
+                await db.call("/lock/release", {"key": "l", "fence": lock.fence})
+                if expected is KeyError:
+                    raise KeyError
+
+
 async def test_a_blob_passes_through_little_memory(db):
     chunk, count, received = os.urandom(1 << 18), 128, 0
 

@@ -153,6 +153,53 @@ def test_a_lock_outlasts_a_frozen_node(db, api, proxy):
     assert lock("lock.lost") is False
 
 
+def take_away(api, db, **options):
+    lock = db.open("lock", key="l", **options)
+    expect(api.release("l", lock.result()["fence"]), 200)
+    return lock
+
+
+def test_the_release_of_a_lost_lock_fails_once(db, api):
+    lock = take_away(api, db, ttl=300)
+    assert lock("lock.lost") is False
+    lock.fails("lock.release", "LockLost")
+    lock("lock.release")
+    take_away(api, db, ttl=300)
+    db("close")
+
+
+@pytest.mark.parametrize("sign", ["none", "lost", "holds", "condition"])
+def test_a_release_reports_a_loss_that_the_program_has_not_seen(db, name, api, proxy, sign):
+    lock = take_away(api, db, ttl=TTL if sign in ("none", "lost") else 300)
+    if sign == "none":
+        proxy.wait_for(lambda request: request.has("/lock/renew") and request.status)
+    elif sign == "lost":
+        until(lambda: lock("lock.lost"), "the lock signals its loss", PATIENCE, 0.05)
+    elif sign == "holds":
+        db.fails("tx", "LockLost", calls=[{"op": "holds", "lock": lock}])
+    else:
+        db.fails("set", "LockLost", key="k", value="x", lock=lock)
+    if sign == "none" or name == "go":  # there, a program that knows can ignore the error
+        lock.fails("lock.release", "LockLost")
+    else:
+        lock("lock.release")
+
+
+def test_a_release_that_fails_is_logged(db, driver, proxy):
+    lock = db.open("lock", key="left-behind", ttl=300)
+    proxy.always(has("/lock/release"), reply(refusal(403, "FORBIDDEN")))
+    lock("lock.release")
+    until(lambda: "left-behind" in driver.log(), "the log names the lock", PATIENCE, 0.02)
+
+
+def test_a_run_of_every_that_has_lost_its_lock_is_logged(db, driver, api):
+    run = db.start("every", name="tick", interval=10**9).next()
+    (holder,) = reading.holders(api, "tick/running")
+    expect(api.release("tick/running", holder["fence"]), 200)
+    run.answer()
+    until(lambda: "tick" in driver.log(), "the log names the task", PATIENCE, 0.02)
+
+
 @pytest.mark.timing
 def test_a_lock_is_lost_as_soon_as_a_node_says_so(db, api):
     lock = db.open("lock", key="l", ttl=6)

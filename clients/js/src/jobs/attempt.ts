@@ -5,6 +5,7 @@ import { InsiError, LeaseLost } from "../errors.js";
 import type { RunLock } from "./isolation.js";
 import type { Job } from "./job.js";
 import type { Journal, JournalEntry } from "./journal.js";
+import { onAbortSeen } from "../seen.js";
 import { Lease, type Terms } from "../lease.js";
 import { pickOptions, secondsOf } from "../options.js";
 import { Refusals } from "./refusals.js";
@@ -64,25 +65,6 @@ interface StepsOfAttempt {
 
 /** The seconds for which a commit that gets 507 is retried. */
 const SPACE_WAIT = 300;
-
-/**
- * Calls `note` whenever somebody reads that the signal has aborted. Listeners do not count, because
- * a `fetch` that has long ended leaves one behind.
- */
-function onAbortSeen(signal: AbortSignal, note: () => void): void {
-  function isAborted(): boolean {
-    const aborted = Reflect.get(Object.getPrototypeOf(signal) as AbortSignal, "aborted", signal);
-    if (aborted) note();
-    return aborted;
-  }
-  function throwIfAborted(): void {
-    if (isAborted()) throw signal.reason;
-  }
-  Object.defineProperties(signal, {
-    aborted: { get: isAborted, configurable: true },
-    throwIfAborted: { value: throwIfAborted, configurable: true, writable: true },
-  });
-}
 
 /** Names a job in a log line. */
 export const sourceOf = (job: Job) => `queue '${job.queue}', job ${job.id}, attempt ${job.attempt}`;
