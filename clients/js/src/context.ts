@@ -4,6 +4,7 @@ import type { Settings } from "./settings.js";
 import { Scope, sleep } from "./time.js";
 import { inBackground } from "./net/tracer.js";
 import { Transport } from "./net/transport.js";
+import { Windows } from "./windows.js";
 
 /** The seconds for which an ending client or worker waits for a grant that may be on its way. */
 const GRACE = 1;
@@ -17,6 +18,7 @@ export class Context {
   readonly held = new Set<() => Promise<unknown>>();
   /** For the key of each running schedule, the signal that stops it. */
   readonly schedules = new Map<string, AbortSignal>();
+  readonly windows = new Windows();
   readonly #settings: Settings;
   readonly #tasks = new Set<Promise<void>>();
   readonly #graces = new Set<Promise<unknown>>();

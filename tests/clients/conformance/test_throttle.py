@@ -7,7 +7,7 @@ import pytest
 from harness.wait import until
 
 from . import reading
-from .driver import NAMES, PATIENCE
+from .driver import NAMES, PATIENCE, REFUSED
 from .proxy import drop_answer, has
 
 
@@ -59,3 +59,20 @@ def test_the_error_for_a_wrong_period_names_it(db):
 @pytest.mark.parametrize("name", sorted({"python", "asyncio"} & {*NAMES}))
 def test_a_wait_of_none_has_no_end(db):
     assert all(db("throttle", key="rate", limit=1, per=0.2, wait=None) for _ in range(2))
+
+
+@pytest.mark.parametrize("op", ["rate_limit", "throttle"])
+def test_two_limits_cannot_share_a_key(db, op):
+    def start(key, limit, per):
+        return db.start(
+            op, key=key, limit=limit, per=per, **{"wait": 0} if op == "throttle" else {}
+        )
+
+    for key, others in ("two", [(80, 3600)]), ("three", [(80, 3600), (900, 7200)]):
+        for window in (50, 60), *others:
+            start(key, *window).result()
+        assert "its own key" in start(key, 50, 60).error(*REFUSED).message
+        start(key, 50, 60).result()  # a plan may change back
+
+    for window in (50, 60), (50, 59), (50, 60), (70, 60), (50, 60):
+        start("changing", *window).result()
