@@ -77,7 +77,8 @@ func (f timesFunc) Next(after time.Time) time.Time { return f(after) }
 
 func TestScheduleMakesUpOneTimeOfDecadesAndEndsAfterItsLast(t *testing.T) {
 	t.Parallel()
-	ctx, db := t.Context(), connect(t)
+	token := insi.WithToken(newKey().Key)
+	ctx, db := t.Context(), connect(t, token)
 	last := time.Now().Add(-time.Hour).Truncate(time.Second)
 	seconds := timesFunc(func(after time.Time) time.Time {
 		if !after.Before(last) {
@@ -87,7 +88,7 @@ func TestScheduleMakesUpOneTimeOfDecadesAndEndsAfterItsLast(t *testing.T) {
 	})
 	must(db.Set(ctx, "q/schedule/s", []byte("0")))
 	concurrently(3, func(int) {
-		if err := db.Queue("q").Schedule(ctx, "s", seconds, nil, insi.PushOptions{}); err != nil {
+		if err := connect(t, token).Queue("q").Schedule(ctx, "s", seconds, nil, insi.PushOptions{}); err != nil {
 			t.Error(err)
 		}
 	})

@@ -216,7 +216,8 @@ def test_an_interruption_leaves_no_lock_that_is_renewed_for_ever(db, wait):
 
 
 def test_a_client_closes_after_an_interrupted_start_of_a_task(db):
-    list(everywhere(lambda: db.every("task", 3600, list)))
+    numbers = itertools.count()
+    list(everywhere(lambda: db.every(f"task{next(numbers)}", 3600, list)))
     db.close()
     assert not db._inner._session.resources
 

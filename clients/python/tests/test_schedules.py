@@ -31,16 +31,8 @@ def test_the_next_and_the_latest_times():
             previous = time
 
 
-def test_a_step_beyond_its_field_gets_a_warning():
-    for cron in (
-        "*/120 * * * *",
-        "0 */48 * * *",
-        "0 0 1,2-9/45 * *",
-        "0 0 1 */24 *",
-        "0 0 * * */14",
-    ):
-        assert "step" in Cron(cron, None).warning
-    assert not Cron("*/60 */24 * */12 */7", None).warning
+def test_a_step_may_be_as_large_as_its_field():
+    assert Cron("*/60 */24 * */12 */7", None).next(0) == moment("1970-01-04T00:00Z")
 
 
 def test_a_wrong_schedule_is_refused_at_once(db):

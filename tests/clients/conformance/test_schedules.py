@@ -11,7 +11,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import NAMES, PATIENCE
+from .driver import NAMES, PATIENCE, REFUSED
 from .proxy import drop_answer, has, swallow
 
 KEY = "reports/schedule/night"
@@ -30,6 +30,12 @@ def wait_claimed(api, moment):
 
 def wait_logged(driver, text):
     until(lambda: text in driver.log(), f"the log has {text!r}", PATIENCE, 0.02)
+
+
+def leave_no_space(api, three):
+    limits = {"scope": api.get_path("/limits").json["scope"], "value_bytes": 1}
+    with contextlib.closing(three.nodes[0].root()) as root:
+        expect(root.post("/admin/limits", limits), 200)
 
 
 def is_read_of_claim(request):
@@ -89,7 +95,8 @@ def test_a_changed_schedule_makes_up_only_times_since_the_change(make_program, a
     schedule = program.schedule("2027-01-01T12:00Z", " 0  3 * * *")
     wait_claimed(api, millis("2027-01-01T03:00Z"))
     schedule.stop()
-    assert json.loads(api.get(RECORD).data) == {"cron": "0 3 * * *", "tz": "UTC"}
+    last = [millis("2027-01-01T03:00Z")] * 2
+    assert json.loads(api.get(RECORD).data) == {"cron": "0 3 * * *", "tz": "UTC", "last": last}
 
     # The expression changes, then the zone, and then the program only restarts.
     for hour, tz, since in (13, "UTC", 13), (14, "Etc/GMT+1", 14), (15, "Etc/GMT+1", 14):
@@ -137,13 +144,38 @@ def test_a_wrong_clock_is_reported_and_the_remedy_needs_no_restart(make_program,
     assert len(program.jobs()) == 2
 
 
+@pytest.mark.parametrize("is_noted", [True, False])
+def test_a_local_time_is_pushed_once_although_tzdata_differs(make_program, api, proxy, is_noted):
+    """Another program's clock has shown 2:30 an hour earlier. A note of an older claim is void."""
+    program, claim = make_program(), millis("2027-01-01T02:30+02:00")
+    record = {"cron": NIGHT["cron"], "tz": NIGHT["tz"], "since": 7}
+    last = [claim if is_noted else claim - 1, millis("2027-01-01T02:30Z")]
+    expect(api.set(KEY, str(claim)), 200)
+    expect(api.set(RECORD, json.dumps(record | {"last": last})), 200)
+    program.schedule("2027-01-01T02:31+01:00", NIGHT["cron"], tz=NIGHT["tz"])
+    proxy.wait_for(lambda request: request.query.get("key") == RECORD, 2)  # the first night is due
+    program.set_clock("2027-01-02T02:31+01:00")
+    wait_claimed(api, due := millis("2027-01-02T02:30+01:00"))
+    assert len(program.jobs()) == (1 if is_noted else 2)
+    assert json.loads(api.get(RECORD).data) == record | {"last": [due, millis("2027-01-02T02:30Z")]}
+
+
+def test_a_schedule_runs_without_space_for_its_local_time(db, api, three):
+    expect(api.set(KEY, str(millis("2002-06-01T00:00Z"))), 200)
+    expect(api.set(RECORD, record := '{"cron":"0 0 1 1 *","tz":"UTC"}'), 200)
+    leave_no_space(api, three)
+    db.open("queue", name="reports").start(
+        "queue.schedule", name="night", cron="0 0 1 1 *", value="x"
+    )
+    wait_claimed(api, millis(f"{time.gmtime().tm_year}-01-01T00:00Z"))
+    assert api.get(RECORD).data == record
+
+
 @pytest.mark.parametrize("obstacle", ["other data", "quota"])
 def test_a_schedule_runs_without_its_record(db, driver, api, three, obstacle):
     expect(api.set(KEY, str(millis("2002-06-01T00:00Z"))), 200)
     if obstacle == "quota":
-        limits = {"scope": api.get_path("/limits").json["scope"], "value_bytes": 1}
-        with contextlib.closing(three.nodes[0].root()) as root:
-            expect(root.post("/admin/limits", limits), 200)
+        leave_no_space(api, three)
     else:
         expect(api.set(RECORD, "mine"), 200)
     reports = db.open("queue", name="reports")
@@ -153,22 +185,18 @@ def test_a_schedule_runs_without_its_record(db, driver, api, three, obstacle):
     assert reading.values(api).get(RECORD) == (None if obstacle == "quota" else "mine")
 
 
-def test_probable_mistakes_get_a_warning(db, driver, api):
+def test_a_client_runs_one_schedule_of_a_name(db, api):
     reports = db.open("queue", name="reports")
-    plain, odd = ["0 0 */1 * 1", "*/45 0 */2 * *", "0 0 1-7 * 0"], ["0 0 1-7 * */7", "0 0 5,* * 1"]
-    for number, cron in enumerate(plain + odd):
-        reports.start("queue.schedule", name=f"s{number}", cron=cron, value="x")
-    until(lambda: len(reading.values(api)) == 10, "all have begun", PATIENCE, 0.02)
-    assert [cron for cron in plain + odd if cron in driver.log()] == odd
-    assert "two schedules" not in driver.log()
-
-    reports.start("queue.schedule", name="s0", cron=plain[0], value="y")
-    wait_logged(driver, "reports/schedule/s0")
-    for _ in range(2):
-        db.start("every", handler=lambda ask: ask.answer(), name="tick", interval=3600)
-        until(lambda: "tick" in reading.values(api), "the first has begun", PATIENCE, 0.02)
-    wait_logged(driver, "tick")
-    assert driver.log().count("two schedules") == 2
+    for on, op, key, arguments in (
+        (reports, "queue.schedule", KEY, NIGHT | {"value": "x"}),
+        (db, "every", "tick", {"name": "tick", "interval": 3600}),
+    ):
+        for _ in range(2):  # a schedule that has stopped leaves its name free
+            first = on.start(op, handler=lambda ask: ask.answer(), **arguments)
+            until(lambda key=key: key in reading.values(api), "it has begun", PATIENCE, 0.02)
+            assert key in on.fails(op, *REFUSED, **arguments).message
+            first.stop()
+            expect(api.delete(key), 200)
 
 
 @pytest.mark.extra

@@ -77,11 +77,12 @@ def test_each_slot_runs_once_among_all_of_them(everyone, proxy):
     assert len(runs) <= time.time() // interval - begun // interval + 1
 
 
-def test_a_run_that_outlasts_its_interval_keeps_all_others_waiting(everyone, api):
+def test_a_run_that_outlasts_its_interval_keeps_all_others_waiting(everyone, api, proxy):
     runs = queue.SimpleQueue()
-    schedules = [
-        db.start("every", handler=runs.put, name="tick", interval=0.1) for db in everyone * 2
+    clients = everyone + [
+        db.driver.connect(endpoints=proxy.urls, token=api.token) for db in everyone
     ]
+    schedules = [db.start("every", handler=runs.put, name="tick", interval=0.1) for db in clients]
     for _ in range(2):
         run = runs.get(timeout=PATIENCE)
         assert len(reading.holders(api, "tick/running")) == 1
