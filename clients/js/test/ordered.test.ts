@@ -9,7 +9,7 @@ import { client, latch } from "./helpers.js";
 const ordered = true;
 const outcomeOf = (call: Promise<unknown>) => call.catch((error: unknown) => error);
 const noLeader = () => Response.json({ error_type: "NO_LEADER" }, { status: 503 });
-const isProbe = (init?: RequestInit) => init?.body === '{"do":[]}';
+const isPipeline = (url: string) => url.endsWith("/pipeline");
 
 /** The data of a topic's events so far. */
 async function published(topic: string): Promise<unknown[]> {
@@ -51,7 +51,7 @@ test("events arrive once and in order, whatever is retried", async () => {
   const db = unlucky();
   const indexes = await burst((at) => db.publish("burst", at, { ordered, followUp: at % 9 === 0 }));
   expect(await published("burst")).toEqual([...indexes.keys()]);
-  expect(indexes).toEqual(indexes.toSorted((a, b) => a - b));
+  expect(indexes).toEqual([...new Set(indexes)].toSorted((a, b) => a - b));
 });
 
 test("so do jobs with one key, even if their queue is missing", async () => {
@@ -65,12 +65,6 @@ test("so do jobs with one key, even if their queue is missing", async () => {
   expect((await db.queue("keyed").pop())?.orderKey).toBe("k");
 });
 
-test("without the option, each event has an index of its own", async () => {
-  const db = client();
-  const indexes = await burst((at) => db.publish("plain", at));
-  expect(new Set(indexes).size).toBe(indexes.length);
-});
-
 test("a write that is refused fails alone", async () => {
   const db = client();
   const events = [1, 2, "x".repeat(5e6), 3];
@@ -81,118 +75,67 @@ test("a write that is refused fails alone", async () => {
   expect(await published("refused")).toEqual([1, 2, 3]);
 });
 
-test("a token that may only publish shares transactions, after one probe", async () => {
+test("a token that may only publish shares one request", async () => {
   const { token } = await client().createToken(600, { rights: ["publish"], all: true });
-  const route = vi.fn(fetch);
+  const route = vi.fn<(url: string, init: RequestInit) => Promise<Response>>(fetch);
   const db = client({ token, fetch: route });
-  for (const data of ["first", "second"]) {
-    const indexes = await Promise.all([1, 2].map(() => db.publish("own", data, { ordered })));
-    expect(new Set(indexes).size).toBe(1);
-  }
-  expect(route.mock.calls.filter(([, init]) => isProbe(init))).toHaveLength(1);
+  await Promise.all([1, 2, 3].map((data) => db.publish("own", data, { ordered })));
+  expect(route.mock.calls.map(([url]) => isPipeline(url))).toEqual([true]);
 });
 
-test("a proxy that begins to refuse transactions fails only that moment's writes", async () => {
-  let isRefusing = false;
-  const db = client({
-    fetch: async (url, init) =>
-      isRefusing && url.endsWith("/transaction")
-        ? new Response("", { status: 403 })
-        : fetch(url, init),
-  });
-  for (const data of ["before", "refused", "after"]) {
-    await Promise.allSettled([1, 2].map(() => db.publish("path", data, { ordered })));
-    isRefusing = true;
-  }
-  expect(await published("path")).toEqual(["before", "before", "after", "after"]);
-});
-
-test.each([429, 503, 400])(
-  "a probe that gets a page of %i does not stop sharing",
-  async (status) => {
+test.each([400, 403, 413, 429, 503, "reset"])(
+  "after a pipeline that has met %s, writes go alone for a second",
+  async (fault) => {
+    const clock = vi.spyOn(performance, "now").mockReturnValue(performance.now());
+    onTestFinished(() => clock.mockRestore());
+    const topic = `paused ${fault}`;
+    let [isFailing, pipelines] = [true, 0];
     const db = client({
-      fetch: async (url, init) => (isProbe(init) ? new Response("", { status }) : fetch(url, init)),
+      async fetch(url, init) {
+        if (isPipeline(url)) pipelines++;
+        if (!isPipeline(url) || !isFailing) return fetch(url, init);
+        if (typeof fault === "string") throw new Error(fault);
+        return new Response("", { status: fault });
+      },
     });
-    const indexes = await Promise.all([1, 2].map(() => db.publish("paged", status, { ordered })));
-    expect(new Set(indexes).size).toBe(1);
+    const send = (events: number[]) =>
+      Promise.all(events.map((data) => db.publish(topic, data, { ordered })));
+    await send([1, 2, 3, 4]);
+    expect(pipelines).toBe(fault === 429 ? 2 : 1);
+    [isFailing, pipelines] = [false, 0];
+    clock.mockReturnValue(performance.now() + 2000);
+    await send([5, 6]);
+    expect(pipelines).toBe(1);
+    expect(await published(topic)).toEqual([1, 2, 3, 4, 5, 6]);
   },
 );
 
-test.each([
-  ["refused", () => Promise.resolve(new Response("", { status: 403 }))],
-  ["lost", () => Promise.reject(new Error("reset"))],
-])("a backlog does not repeat a %s probe for each write", async (_, fail) => {
-  const clock = vi.spyOn(performance, "now").mockReturnValue(performance.now());
-  onTestFinished(() => clock.mockRestore());
-  const route = vi.fn<typeof fetch>((url, init) => (isProbe(init) ? fail() : fetch(url, init)));
-  const db = client({ fetch: route });
-  await Promise.all([1, 2, 3, 4].map((data) => db.publish("probed", data, { ordered })));
-  expect(route.mock.calls.filter(([, init]) => isProbe(init))).toHaveLength(1);
-});
-
-test("writes share transactions again once a proxy lets them pass", async () => {
-  const clock = vi.spyOn(performance, "now").mockReturnValue(performance.now());
-  onTestFinished(() => clock.mockRestore());
-  let isRefusing = true;
-  const db = client({
-    fetch: async (url, init) =>
-      isRefusing && isProbe(init) ? new Response("", { status: 403 }) : fetch(url, init),
-  });
-  for (const requests of [2, 1]) {
-    const indexes = await Promise.all([1, 2].map((data) => db.publish("again", data, { ordered })));
-    expect(new Set(indexes).size).toBe(requests);
-    isRefusing = false;
-    clock.mockReturnValue(performance.now() + 2000);
-  }
-});
-
-test("the writes that stay in a transaction keep its key when another leaves", async () => {
-  const leaving = new AbortController();
-  const db = client({
-    fetch: async (url, init) => {
-      const response = await fetch(url, init);
-      if (!url.endsWith("/transaction") || isProbe(init) || leaving.signal.aborted) return response;
-      leaving.abort();
-      return new Response("", { status: 429 });
-    },
-  });
-  await Promise.allSettled([
-    db.publish("left", "leaves", { ordered, signal: leaving.signal }),
-    db.publish("left", "stays", { ordered }),
-  ]);
-  expect(await published("left")).toEqual(["leaves", "stays"]);
-});
-
-test.each([2, 4])("cancelling a part of %i refused writes fails no other part", async (count) => {
-  const [stop, topic] = [new AbortController(), `split ${count}`];
-  let attempts = 0;
-  const db = client({
-    async fetch(url, init) {
-      if (!url.endsWith("/transaction") || isProbe(init)) return fetch(url, init);
-      if (++attempts === 1) return new Response("", { status: 413 });
-      const response = await fetch(url, init);
-      if (attempts === 2) stop.abort();
-      init.signal?.throwIfAborted();
-      return response;
-    },
-  });
-  const all = [...Array(count).keys()];
-  const outcomes = await Promise.all(
-    all.map((data) => {
-      const options = data < count / 2 ? { ordered, signal: stop.signal } : { ordered };
-      return outcomeOf(db.publish(topic, data, options));
-    }),
-  );
-  const areUnknown = outcomes.map((outcome) => outcome instanceof OutcomeUnknown);
-  expect(areUnknown).toEqual(all.map((data) => data < count / 2));
-  expect(await published(topic)).toEqual(all);
-});
+test.each([413, 429])(
+  "a write stays when another leaves a pipeline that gets %i",
+  async (status) => {
+    const [leaving, topic] = [new AbortController(), `left ${status}`];
+    const db = client({
+      fetch: async (url, init) => {
+        const response = await fetch(url, init);
+        if (!isPipeline(url) || leaving.signal.aborted) return response;
+        leaving.abort();
+        return new Response("", { status });
+      },
+    });
+    const outcomes = await Promise.all([
+      outcomeOf(db.publish(topic, "leaves", { ordered, signal: leaving.signal })),
+      db.publish(topic, "stays", { ordered }),
+    ]);
+    expect(outcomes[0]).toBeInstanceOf(OutcomeUnknown);
+    expect(await published(topic)).toEqual(["leaves", "stays"]);
+  },
+);
 
 test("a cancelled write ends at once, and others wait only for their own topic", async () => {
   const [[mayPass, pass], [isSent, noteSent], stop] = [latch(), latch(), new AbortController()];
   const db = client({
     async fetch(url, init) {
-      if (url.endsWith("/transaction") && !isProbe(init)) {
+      if ((init.body as string).includes('"ordered"')) {
         noteSent();
         await mayPass;
       }
@@ -214,9 +157,9 @@ test("a cancelled write ends at once, and others wait only for their own topic",
 });
 
 test.each([
-  ["refused", noLeader, Unavailable, ["late"]],
-  ["lost", () => Promise.reject(new Error("reset")), OutcomeUnknown, ["early", "late"]],
-])("each write of a %s batch has its own timeout", async (name, fail, Failure, events) => {
+  ["refused", noLeader, Unavailable],
+  ["lost", () => Promise.reject(new Error("reset")), OutcomeUnknown],
+])("each write of a %s batch has its own timeout", async (name, fail, Failure) => {
   const realNow = performance.now.bind(performance);
   let shift = 0;
   const clock = vi.spyOn(performance, "now").mockImplementation(() => realNow() + shift * 1000);
@@ -224,7 +167,7 @@ test.each([
   const db = client({
     timeout: 300,
     async fetch(url, init) {
-      if (shift > 300 || isProbe(init)) return fetch(url, init);
+      if (shift > 300) return fetch(url, init);
       shift = 301;
       return fail();
     },
@@ -233,5 +176,5 @@ test.each([
   shift = 200;
   await db.publish(`timed ${name}`, "late", { ordered });
   expect(await early).toBeInstanceOf(Failure);
-  expect(await published(`timed ${name}`)).toEqual(events);
+  expect(await published(`timed ${name}`)).toEqual(["late"]);
 });

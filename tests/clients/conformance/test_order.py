@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import math
 import random
 import threading
 
@@ -142,9 +143,9 @@ def test_pushes_whose_success_a_proxy_has_replaced_are_not_made_again(connect, p
 
 
 @unawaited
-def test_pushes_pass_a_proxy_that_lacks_the_path_of_transactions(db, proxy):
+def test_pushes_pass_a_proxy_that_lacks_the_path_of_pipelines(db, proxy):
     jobs = queue_of(db)
-    proxy.always(lambda request: request.call == "/transaction", reply(page(404)))
+    proxy.on_pipeline(reply(page(404)), math.inf)
     assert all(push.result() for push in push_burst(db, jobs, "abcdefgh"))
     assert values_in_line(jobs) == list("abcdefgh")
 

@@ -1,6 +1,6 @@
 // The name by which the cluster knows a process, and keeps its suspects apart.
 
-import { randomName } from "../net/transport.js";
+import { randomName } from "../net/slots.js";
 import { process } from "../runtime.js";
 
 const SUFFIX_CHARACTERS = 8;
