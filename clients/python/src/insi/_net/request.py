@@ -78,6 +78,8 @@ class Request:
     """An attempt was refused, by anybody. A proxy may have got a copy of it applied."""
     may_share: bool = False
     """Its attempts may be batched."""
+    refused_pipelines: int = 0
+    """How many have had it since its last attempt alone."""
     on_refusal: Callable[[errors.Error], Coro[bool]] | None = None
     """Gets the error before the call fails, and may let it continue with the same key and slot."""
     plain_body: Callable[[], bytes] | None = None
@@ -117,6 +119,8 @@ class Request:
             item += f',"idempotency_key":{ENCODER.encode(key)}'
         if slot := self.headers.get("Idempotency-Slot"):
             item += f',"slot":{ENCODER.encode(slot)}'
+        if ends := self.headers.get("Idempotency-Ends"):
+            item += f',"ends":{ENCODER.encode(ends)}'
         return b'%b,"body":%b}' % (item.encode(), self.body) if self.body else item.encode() + b"}"
 
 

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from .. import errors
 from .request import Request, unknown_outcome
 from .runtime import Coro
+from .slots import REMEMBERED, Claim
 
 
 class Ticket:
@@ -22,7 +23,7 @@ class Ticket:
     def __init__(self, path: str, *, repeats: bool) -> None:
         self.path, self._repeats = path, repeats
         self._first: Request | None = None  # unless the cluster has decided the last request
-        self.free_slot: Callable[[], None] | None = None
+        self.claim: Claim | None = None
 
     async def send[T](self, request: Request, send: Callable[[bool], Coro[T]]) -> T:
         """`send` gets whether the request is new, and so has yet to take a slot."""
@@ -39,13 +40,16 @@ class Ticket:
             if is_new:
                 raise
             raise unknown_outcome(error) from error
-        except (errors.Conflict, errors.NotFound, errors.QueueNotFound):  # each copy gets these
-            self.close()
+        except REMEMBERED as error:
+            self._end(error)
             raise
-        self.close()
+        self._end(None)
         return reply
 
     def close(self) -> None:
-        free_slot, self._first, self.free_slot = self.free_slot, None, None
-        if free_slot:
-            free_slot()
+        self._end(errors.OutcomeUnknown("the write was given up"))
+
+    def _end(self, error: errors.Error | None) -> None:
+        claim, self._first, self.claim = self.claim, None, None
+        if claim:
+            claim.end(error)
