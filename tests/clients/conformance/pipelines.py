@@ -7,7 +7,11 @@ import re
 from fake_server import Answer
 from harness.client import BASE
 
-HEADERS = {"idempotency_key": "idempotency-key", "slot": "idempotency-slot", "ends": "idempotency-ends"}
+HEADERS = {
+    "idempotency_key": "idempotency-key",
+    "slot": "idempotency-slot",
+    "ends": "idempotency-ends",
+}
 BODY = re.compile(r'"body"\s*:\s*')
 
 

@@ -28,6 +28,12 @@ def test_a_missing_slot_is_found(db, proxy, api):
         test_slots.test_late_and_repeated_copies_write_nothing(db, api, proxy)
 
 
+def test_a_write_that_is_not_ended_is_found(connect, proxy, api):
+    proxy.change_request = lambda request: without_header(request, "idempotency-ends")
+    with pytest.raises(AssertionError, match="a late copy was applied"):
+        test_slots.test_a_write_that_was_given_up_does_not_undo_a_later_one(connect, api, proxy)
+
+
 def test_a_cursor_that_is_not_kept_is_found(db, api, proxy):
     proxy.change_request = without_cursor
     with pytest.raises(AssertionError, match="an event is missing"):

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import math
 import re
 import threading
 
@@ -14,6 +15,7 @@ from harness.wait import until
 from . import reading
 from .driver import FORKING, NAMES, PATIENCE
 from .proxy import Broken, drop_answer, has, hold, is_write, reply
+from .test_pipelines import Jam
 from .test_refusals import page
 
 is_add = has("/atomic/add")
@@ -80,6 +82,104 @@ def test_late_and_repeated_copies_write_nothing(db, api, proxy):
     copies = [send_copy(api, proxy, one) for one in (stuck, first)]
     assert reading.counter(api, "n") == 2, "a late copy was applied"
     assert [copy.error_type for copy in copies] == ["KEY_REUSED"] * 2
+
+
+def give_up(db, proxy, requests):
+    """Returns the writes, which were in flight together, and have reached no node."""
+    before, all_sent = len(proxy.requests), threading.Event()
+
+    def sent():
+        return [*{one.key: one for one in proxy.requests[before:] if one.key}.values()]
+
+    async def refuse(connection, request):
+        await asyncio.to_thread(all_sent.wait, PATIENCE)
+        await connection.respond(request, refusal(400, "BAD_REQUEST"))
+
+    proxy.always(is_write, refuse)
+    proxy.on_pipeline(refuse, math.inf)
+    calls = db.driver.start_burst([(db, *request) for request in requests])
+    until(lambda: len(sent()) == len(calls), "all are sent", PATIENCE, 0.02)
+    all_sent.set()
+    for call in calls:
+        call.error("BadRequest")
+    proxy.heal()
+    return sent()
+
+
+def in_tx(op, **arguments):
+    return "tx", {"calls": [{"op": op, **arguments}]}
+
+
+def ends_of(request):
+    return [one for one in request.headers.get("idempotency-ends", "").split(",") if one]
+
+
+SET, CACHE_SET = ("set", {"key": "k", "value": "1"}), ("cache.set", {"key": "k", "value": "1"})
+DELETE, CACHE_DELETE = ("delete", {"key": "k"}), ("cache.delete", {"key": "k"})
+TX_SET = in_tx("set", key="k", value="1")
+TX_CACHE_SET = in_tx("cache_set", key="k", value="1")
+# What is given up, the writes that follow, and how many the last one has to name.
+OVERWRITES = [
+    (SET, [DELETE], 1),
+    (SET, [CACHE_DELETE, ("delete", {"key": "other"}), TX_SET], 1),
+    (SET, [("delete_prefix", {"prefix": "k"})], 1),
+    (("delete_prefix", {"prefix": "k"}), [SET], 1),
+    (TX_SET, [TX_CACHE_SET, in_tx("get", key="k"), DELETE], 1),
+    (TX_CACHE_SET, [CACHE_SET], 1),
+    (("call", {"path": "/set", "body": {"key": "k", "value": "1"}}), [DELETE], 1),
+    (("publish", {"topic": "t", "data": 1}), [in_tx("publish", topic="t", data=2)], 1),
+    (SET, [("set", {"key": "other", "value": "1"})], 0),  # it takes the slot
+]
+
+
+def test_a_write_that_was_given_up_does_not_undo_a_later_one(connect, api, proxy):
+    for first, later, count in OVERWRITES:
+        db = connect()
+        (stuck,) = give_up(db, proxy, [first])
+        for op, arguments in [*later, later[-1]]:
+            db(op, **arguments)
+        assert send_copy(api, proxy, stuck).error_type == "KEY_REUSED", "a late copy was applied"
+        named = [len(ends_of(one)) for one in proxy.seen(is_write)[-len(later) - 1 :]]
+        assert named == [0] * (len(later) - 1) + [count, 0], (first, later)
+
+
+def test_the_calls_of_a_pipeline_end_the_writes_of_their_keys(db, api, proxy):
+    keys = [f"k/{number}" for number in range(40)]
+    stuck = give_up(db, proxy, [("set", {"key": key, "value": "old"}) for key in keys])
+    jam, before = Jam(proxy), len(proxy.pipelines)
+    deletes = db.driver.start_burst([(db, "delete", {"key": key}) for key in keys])
+    proxy.wait_for(has("/delete"), len(keys))
+    jam.results(deletes)
+    assert {send_copy(api, proxy, one).error_type for one in stuck} == {"KEY_REUSED"}
+    assert any(ends_of(call) for one in proxy.pipelines[before:] for call in one.calls)
+
+
+def test_a_write_names_up_to_16_others_until_one_has_succeeded(db, proxy):
+    give_up(db, proxy, [SET] * 20)
+    db.fails("cas", "Conflict", "NotFound", key="k", old="1", value="2")
+    for _ in range(3):
+        db("delete", key="k")
+    assert [len(ends_of(one)) for one in proxy.seen(is_write)[-4:]] == [16, 16, 4, 0]
+
+
+def test_a_slot_keeps_the_keys_of_all_its_stuck_writes(db, api, proxy):
+    """Above 100 it forgets which they are, and any write of their kind ends them."""
+    for count in 2, 102:
+        proxy.always(is_write, reply(refusal(403, "FORBIDDEN")))
+        for number in range(count):
+            db.fails("set", "Forbidden", key=f"k/{number}", value="old")
+        proxy.heal()
+        first = proxy.seen(is_write)[-count]
+        db("delete", key="k/0")
+        assert len(ends_of(proxy.seen(is_write)[-1])) == 1
+        assert send_copy(api, proxy, first).error_type == "KEY_REUSED"
+
+
+def test_no_write_names_a_call_that_the_header_does_not_take(db, proxy):
+    give_up(
+        db, proxy, [("call", {"path": path, "body": {"key": "k"}}) for path in ("/x", "/token")]
+    )
+    db("delete_prefix", prefix="k")
 
 
 @pytest.mark.parametrize("name", FORKING)

@@ -321,7 +321,8 @@ const OPERATIONS = {
       }),
     ),
   "queue.create": (queue, a) => queue.create(followUp(a)),
-  "queue.push": (queue, a) => queue.push(valueIn(a.value), pushOptions(a)),
+  "queue.push": (queue, a, id) =>
+    queue.push(valueIn(a.value), { ...pushOptions(a), signal: signalOf(id) }),
   async "queue.result"(queue, a) {
     const entry = await queue.result(a.id, { wait: a.wait });
     return entry && { value: valueOut(entry.value) };

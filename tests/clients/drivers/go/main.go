@@ -172,7 +172,10 @@ func main() {
 			defer stops.Delete(m.ID)
 			defer stop()
 			result, err := request{ctx, m.ID, m.Args}.run(m.On, m.Op)
-			if err != nil && !(errors.Is(err, context.Canceled) && ctx.Err() != nil) {
+			if errors.Is(err, context.Canceled) && ctx.Err() != nil {
+				result, err = nil, nil
+			}
+			if err != nil {
 				write(object{"id": m.ID, "error": describe(err)})
 			} else {
 				write(object{"id": m.ID, "result": result})
