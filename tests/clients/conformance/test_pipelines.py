@@ -85,8 +85,8 @@ def test_calls_that_pile_up_are_batched_and_reads_apart_from_writes(db, api, pro
 
 @pytest.mark.parametrize(
     "fault",
-    [cut_answer, reply(Answer(504, b"a page")), reply(TOO_LARGE)],
-    ids=["cut", "504", "413"],
+    [cut_answer, *map(reply, [Answer(504, b"a page"), TOO_LARGE, refusal(507, "STORAGE_FULL")])],
+    ids=["cut", "504", "413", "507"],
 )
 def test_each_write_of_a_failed_pipeline_happens_once(db, api, proxy, fault):
     proxy.on_pipeline(fault)
