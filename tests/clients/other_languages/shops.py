@@ -155,9 +155,9 @@ class Laravel(Shop):
         return self.evaluate(f"echo class_exists('Illuminate\\Queue\\{name}');") == "1"
 
     def sql(self, statement: str) -> list[tuple]:
-        with closing(sqlite3.connect(self.folder / "shop.sqlite", 30)) as database, database:
-            database.text_factory = lambda text: text.decode(errors="replace")
-            return database.execute(statement).fetchall()
+        with closing(sqlite3.connect(self.folder / "shop.sqlite", timeout=30)) as db, db:
+            db.text_factory = lambda text: text.decode(errors="replace")
+            return db.execute(statement).fetchall()
 
     def work_command(self, queue="default"):
         (command,) = scripts(GUIDE, section="Laravel")
