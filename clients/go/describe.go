@@ -39,22 +39,22 @@ func stack() (texts []string) {
 	return texts[:end]
 }
 
-// describeError returns what a job keeps of an error. A text that is too long still ends with the
-// outermost frames of a crash, or with the deepest cause.
-func describeError(err error) string {
+// describeError returns what a job keeps of an error, in up to size bytes. A text that is too long
+// still ends with the outermost frames of a crash, or with the deepest cause.
+func describeError(err error, size int) string {
 	text, ending := fmt.Sprint(err), ""
-	if len(text) > maxErrorBytes {
+	if len(text) > size {
 		_ = protect(func() error { // a panic in Unwrap must not prevent the nack
 			ending = cutText(endingOf(err), maxEndingBytes)
 			return nil
 		})
 	}
 	if crashed, ok := err.(*crash); ok {
-		if space := maxErrorBytes - len(crashed.text); space >= 0 && space < len(ending) {
+		if space := size - len(crashed.text); space >= 0 && space < len(ending) {
 			ending = "" // a message that fits stays whole
 		}
 	}
-	return cutText(text, maxErrorBytes-len(ending)) + ending
+	return cutText(text, size-len(ending)) + ending
 }
 
 func endingOf(err error) (ending string) {

@@ -7,6 +7,8 @@ import (
 	"iter"
 	"math"
 	"net/url"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -75,7 +77,11 @@ func (c *Client) TryLock(ctx context.Context, key string, options LockOptions) (
 
 func (c *Client) acquire(ctx context.Context, key string, options LockOptions, wait time.Duration) (*Lock, error) {
 	take := func(ctx context.Context, w waiter) (*Lock, error) { return c.hold(ctx, w, key, options) }
-	return obtain(ctx, c, wait, take, func(late *Lock) { _ = late.Release() }) // it has protected nothing
+	lock, err := obtain(ctx, c, wait, take, func(late *Lock) { _ = late.Release() }) // it has protected nothing
+	if locks, ok := ctx.Value(runLocksKey{}).(*runLocks); ok && err == nil {
+		locks.add(lock)
+	}
+	return lock, err
 }
 
 // hold acquires a lock, and starts its renewals.
@@ -139,6 +145,27 @@ func (l *Lock) Release() error {
 		return err
 	}
 	return nil
+}
+
+// runLocks are the locks that one run of a job has taken with its context. No sleep or wait may
+// outlast them.
+type runLocks struct {
+	mu   sync.Mutex
+	list []*Lock
+}
+
+type runLocksKey struct{}
+
+func (r *runLocks) add(lock *Lock) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.list = append(slices.DeleteFunc(r.list, (*Lock).Lost), lock) // a run may take very many
+}
+
+func (r *runLocks) held() []*Lock {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(r.list), (*Lock).Lost)
 }
 
 // A LockInfo is a lock as a list shows it.

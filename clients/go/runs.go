@@ -15,6 +15,7 @@ type Outcome string
 const (
 	RunFailed    Outcome = "failed"    // the attempt got a nack, or its lease has ended
 	RunCompleted Outcome = "completed" // the job was acknowledged
+	RunRestarted Outcome = "restarted" // it began again; see [Job.Restart]
 	RunDead      Outcome = "dead"      // it became a dead letter
 	RunExpired   Outcome = "expired"   // it waited for longer than [WithExpireAfter] allows
 	RunRemoved   Outcome = "removed"
@@ -38,6 +39,15 @@ type Run struct {
 	Priority int
 	OrderKey string
 	Headers  Headers
+	Journal  []RunEntry // the newest steps and signals of a job that has left or restarted
+}
+
+// A RunEntry is a step or a signal in the journal of a [Run].
+type RunEntry struct {
+	Step   string
+	Signal string
+	Error  string // the first line of an error, for the steps "#try N NAME" and "#failed NAME"
+	Unread bool   // no wait has taken this signal
 }
 
 // Text returns the value as a string. It is empty if only a Preview was kept.
@@ -50,6 +60,10 @@ type listedRun struct {
 	EndedAgo seconds `json:"ended_ago"`
 	Held     seconds
 	Preview  *string
+	Journal  []struct {
+		RunEntry
+		Value string
+	}
 }
 
 func (r listedRun) run() (Run, error) {
@@ -57,6 +71,10 @@ func (r listedRun) run() (Run, error) {
 	run := Run{Job: it.ID, Outcome: r.Outcome, Attempt: r.Attempt, Consumer: it.Consumer, Error: it.Error,
 		EndedAgo: time.Duration(r.EndedAgo), Held: time.Duration(r.Held), Age: it.Age, Value: it.Value,
 		Size: it.Size, Priority: it.Priority, OrderKey: it.OrderKey, Headers: it.Headers}
+	for _, entry := range r.Journal {
+		entry.Error = errorText(entry.Value)
+		run.Journal = append(run.Journal, entry.RunEntry)
+	}
 	if r.Preview != nil {
 		run.Value = nil
 		run.Preview, err = decodeValue(*r.Preview, r.Encoding)

@@ -119,7 +119,7 @@ func TestStepThatPanicsOrEndsItsGoroutineFailsAndMayBeTriedAgain(t *testing.T) {
 	wantSteps(t, db, 1)
 }
 
-func TestIgnoredSuspensionRunsNoStepAndCommitsNothing(t *testing.T) {
+func TestIgnoredSuspensionRunsNoStepAndMakesADeadLetter(t *testing.T) {
 	t.Parallel()
 	db := runOnce(t, func(ctx context.Context, job *insi.Job) error {
 		job.Tx.Add("steps", 1)
@@ -131,9 +131,28 @@ func TestIgnoredSuspensionRunsNoStepAndCommitsNothing(t *testing.T) {
 			t.Error("a loop that retries the sleep until its context ends would hold its worker")
 		}
 		return nil
-	})
-	want(t, failure(t, db), "")
+	}, insi.WithDead("dead"))
+	want(t, deadLetters(t, db), 1)
 	wantSteps(t, db, 0)
+}
+
+func TestFailCountsAlthoughASuspensionHasEndedItsContext(t *testing.T) {
+	t.Parallel()
+	db := runOnce(t, func(ctx context.Context, job *insi.Job) error {
+		return job.Fail(ctx, job.Sleep(ctx, "nap", time.Hour))
+	}, insi.WithDead("dead"))
+	want(t, deadLetters(t, db), 1)
+}
+
+func TestLoopThatRetriesASleepDoesNotHoldItsJob(t *testing.T) {
+	t.Parallel()
+	db := runOnce(t, func(ctx context.Context, job *insi.Job) error {
+		for range 30 {
+			job.Sleep(ctx, "nap", time.Hour)
+		}
+		return nil // it would make a dead letter of a job that is still held
+	})
+	want(t, must(db.Queue("q").Length(t.Context())).Delayed, 1)
 }
 
 func TestStepThatIgnoresTheRefusalOfAnInnerOneIsNotRecorded(t *testing.T) {
@@ -236,10 +255,6 @@ func TestLoopThatRetriesRefusedStepsEndsWithItsContext(t *testing.T) {
 			_, err := job.Wait(ctx, "answer", time.Hour, nil)
 			return err
 		},
-		"": func(ctx context.Context, job *insi.Job, stop func()) error {
-			stop()
-			return failStep(ctx, job, "ship", 0, nil)
-		},
 	} {
 		db, logged := runUntilStop(t, func(ctx context.Context, job *insi.Job, stop func()) error {
 			for range 100 {
@@ -252,7 +267,7 @@ func TestLoopThatRetriesRefusedStepsEndsWithItsContext(t *testing.T) {
 		})
 		wantText(t, failure(t, db), text)
 		wantText(t, logged, text)
-		want(t, strings.Count(logged, "\n"), min(len(text), 1))
+		want(t, strings.Count(logged, "\n"), 1)
 	}
 }
 

@@ -135,7 +135,8 @@ def test_an_ack_that_removes_its_job_loses_no_message(api, send):
     for wrong in {"restart": "new"}, {"result": "1"}:
         assert "'remove'" in expect(remove(lease, **wrong), 400).json["message"]
     expect(remove(lease), 200)
-    assert (lease := take(api))["journal"] == [MESSAGE]
+    lease = take(api)
+    assert lease["journal"] == [MESSAGE]
     expect(remove(lease, taken=[0]), 200)
     assert [run["outcome"] for run in runs(api, "q")] == ["removed", "restarted"]
 

@@ -342,7 +342,7 @@ func (r request) space(db *insi.Client, kind, op string) (any, error) {
 	}
 	switch op {
 	case "list":
-		options := insi.ListOptions{Start: r.Start, End: r.End, Reverse: r.Reverse, Limit: r.Limit}
+		options := insi.ListOptions{Start: string(r.Start), End: r.End, Reverse: r.Reverse, Limit: r.Limit}
 		return collect(reads.List(r.ctx, r.Prefix, options), showEntry)
 	case "delete_prefix":
 		if r.All {
@@ -429,9 +429,12 @@ func (r request) queue(queue queue, op string) (any, error) {
 	case "now":
 		return queue.Now(r.ctx, r.IDs...)
 	case "signal":
-		return nil, queue.SignalWith(r.ctx, r.ID, r.Name, r.Data, insi.SignalOptions{Unique: r.Unique})
+		return nil, queue.SignalWith(r.ctx, r.ID, r.Name, r.Data, r.signalOptions())
 	case "signal_by_key":
-		return nil, queue.SignalByKey(r.ctx, r.OrderKey, r.Name, r.Data, insi.SignalOptions{Unique: r.Unique})
+		return nil, queue.SignalByKey(r.ctx, r.OrderKey, r.Name, r.Data, r.signalOptions())
+	case "cancel":
+		wasRemoved, err := queue.Cancel(r.ctx, r.ID)
+		return map[bool]string{true: "removed", false: "requested"}[wasRemoved], err
 	case "pop":
 		job, err := queue.Pop(r.ctx, wait)
 		if errors.Is(err, insi.ErrQueueEmpty) {
@@ -515,7 +518,12 @@ func (r request) handle(ctx context.Context, job *insi.Job) error {
 
 // obey ends a handler or a step's function. err is the failure that the answer has asked for.
 func obey(ctx context.Context, job *insi.Job, answer message, err error) error {
+	restart(job, answer)
 	switch {
+	case answer.SetResult != nil:
+		job.SetResult(answer.SetResult)
+	case answer.Nack != nil:
+		return job.Nack(ctx, answer.Nack.duration(), nil)
 	case answer.Held != nil && answer.Client == 0:
 		job.Tx.HoldsJob(job)
 	case answer.Held != nil:
@@ -537,7 +545,11 @@ func obey(ctx context.Context, job *insi.Job, answer message, err error) error {
 
 func (a arguments) pushOptions() insi.PushOptions {
 	return insi.PushOptions{Delay: a.Delay.duration(), Priority: a.Priority, Unique: a.Unique,
-		FollowUp: a.FollowUp, OrderKey: a.OrderKey, Headers: a.Headers}
+		FollowUp: a.FollowUp, OrderKey: a.OrderKey, Headers: a.Headers, Once: a.Once}
+}
+
+func (a arguments) signalOptions() insi.SignalOptions {
+	return insi.SignalOptions{Unique: a.Unique, Optional: a.Optional, Start: a.Start, Priority: a.Priority, Headers: a.Headers}
 }
 
 func (r request) lock(db *insi.Client) (any, error) {
@@ -621,7 +633,9 @@ func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
 		case "now":
 			tx.Now(kept[queue](c.Queue).Name(), c.IDs...)
 		case "signal":
-			tx.SignalWith(kept[queue](c.Queue).Name(), c.ID, c.Name, c.Data, insi.SignalOptions{Unique: c.Unique})
+			tx.SignalWith(kept[queue](c.Queue).Name(), c.ID, c.Name, c.Data, c.signalOptions())
+		case "signal_by_key":
+			tx.SignalByKey(kept[queue](c.Queue).Queue, c.OrderKey, c.Name, c.Data, c.signalOptions())
 		case "retry":
 			tx.Retry(kept[queue](c.Queue).Name(), c.IDs...)
 		case "move":
@@ -837,10 +851,15 @@ func showEvent(event insi.Event) object {
 }
 
 func showRun(run insi.Run) any {
+	journal := []object{}
+	for _, entry := range run.Journal {
+		journal = append(journal, object{"step": known(entry.Step), "signal": known(entry.Signal),
+			"error": known(entry.Error), "unread": entry.Unread})
+	}
 	return object{"job": run.Job, "outcome": run.Outcome, "attempt": run.Attempt, "consumer": known(run.Consumer),
 		"error": known(run.Error), "ended_ago": run.EndedAgo.Seconds(), "held": known(run.Held.Seconds()),
 		"age": run.Age.Seconds(), "value": value(run.Value), "preview": value(run.Preview), "size": run.Size,
-		"priority": run.Priority, "order_key": known(run.OrderKey), "headers": run.Headers}
+		"priority": run.Priority, "order_key": known(run.OrderKey), "headers": run.Headers, "journal": journal}
 }
 
 func showItem(item insi.Item) any {

@@ -33,7 +33,10 @@ type message struct {
 	Value             value
 	Fail, Crash, Dead string
 	Ack               bool
-	Postpone          *seconds
+	Postpone, Nack    *seconds
+	Cancelled         bool
+	Restart           json.RawMessage
+	SetResult         value `json:"set_result"`
 
 	Held   []arguments
 	Client int64
@@ -51,7 +54,8 @@ type message struct {
 type arguments struct {
 	Op, Key, Prefix, Name, Topic, After, Of, Path, File, Owner, Dead, Token, CA, ID, Scope string
 
-	Start, End, To, State, Error, Unique, Cron, TZ    string
+	End, To, State, Error, Unique, Cron, TZ, Once     string
+	Added, Optional                                   bool
 	Topics                                            *[]string
 	Priority                                          int
 	Now                                               int64
@@ -63,11 +67,11 @@ type arguments struct {
 	Stream                                            bool
 	Offset, Length, Skip, Source                      int64
 	SHA256                                            value
-	Value, Old, Result                                value
+	Value, Old, Result, Start                         value
 	Timeout, TTL, Lease, Delay, Per, Interval         seconds
 	Wait                                              *seconds
 	Parts                                             []value
-	Queue, Then, Job, Lock, Entry, Batch              int64
+	Queue, Then, Job, Lock, Entry, Batch, Client      int64
 	Limit, Concurrency, Tries                         int
 	Endpoints, Rights                                 []string
 	Only                                              map[string]json.RawMessage
@@ -244,6 +248,9 @@ func (r request) ask(with object, lost, stopping <-chan struct{}) (message, erro
 			}
 			if m.Fail != "" {
 				return m, errors.New(m.Fail)
+			}
+			if m.Cancelled {
+				return m, insi.ErrCancelled
 			}
 			if m.Final != "" {
 				return m, fmt.Errorf("%w: %s", insi.ErrStepFailed, m.Final)

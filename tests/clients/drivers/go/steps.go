@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,7 +15,8 @@ import (
 type run struct {
 	request
 	job     *insi.Job
-	number  int64 // of its first ask
+	number  int64    // of its first ask
+	locks   sync.Map // by their keys
 	active  atomic.Int32
 	attempt atomic.Int64 // job.Attempt must not be read while a step may end in another goroutine
 }
@@ -24,6 +26,7 @@ func (r *run) play(ctx context.Context, answer message) (_ message, err error) {
 	r.attempt.Store(int64(r.job.Attempt))
 	for answer.Do != nil && err == nil {
 		addCalls(r.job.Tx, answer.Calls)
+		restart(r.job, answer)
 		results, failure := r.performAll(ctx, answer.Do, answer.Settle)
 		if r.active.Load() == 0 {
 			r.attempt.Store(int64(r.job.Attempt))
@@ -38,6 +41,14 @@ func (r *run) play(ctx context.Context, answer message) (_ message, err error) {
 		}
 	}
 	return answer, err
+}
+
+func restart(job *insi.Job, answer message) {
+	if string(answer.Restart) == "true" {
+		job.Restart(nil)
+	} else if answer.Restart != nil {
+		job.Restart(decoded[value](answer.Restart))
+	}
 }
 
 // performAll returns the first error. Only with settles does that wait for the other actions.
@@ -66,10 +77,10 @@ func (r *run) perform(ctx context.Context, action arguments) (result json.RawMes
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		work := func(tx *insi.Tx) (json.RawMessage, error) { return r.step(tx, action.Name, cancel) }
-		if action.Tries == 0 {
+		if action.Tries == 0 && !action.Added {
 			return insi.Step(ctx, r.job, action.Name, work)
 		}
-		return insi.StepWith(ctx, r.job, action.Name, insi.StepOptions{Tries: action.Tries}, work)
+		return insi.StepWith(ctx, r.job, action.Name, insi.StepOptions{Tries: action.Tries, Added: action.Added}, work)
 	case "branch":
 		results := make([]json.RawMessage, len(action.Do))
 		for at, next := range action.Do {
@@ -78,6 +89,13 @@ func (r *run) perform(ctx context.Context, action arguments) (result json.RawMes
 			}
 		}
 		return json.Marshal(results)
+	case "lock":
+		var lock *insi.Lock
+		lock, err = kept[*insi.Client](action.Client).Lock(ctx, action.Name, insi.LockOptions{})
+		r.locks.Store(action.Name, lock)
+	case "unlock":
+		lock, _ := r.locks.Load(action.Name)
+		err = lock.(*insi.Lock).Release()
 	case "sleep":
 		err = r.job.Sleep(ctx, action.Name, action.Duration.duration())
 	case "wait":
