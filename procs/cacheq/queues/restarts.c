@@ -33,7 +33,7 @@ int restarts_judge(const struct cacheq *cacheq, const struct apply_context *cont
 {
     struct queue_journal walk = {cacheq->map, context->txn, .item = item};
     struct slice entry, unread_message = {};
-    bool has_unread = false, is_late = false;
+    bool has_unread = false, is_late = false, has_read_cancel = false;
 
     out->has_read_message = false;
     if (item->sealed_signals == 0) {
@@ -44,6 +44,7 @@ int restarts_judge(const struct cacheq *cacheq, const struct apply_context *cont
         const bool is_unread = journal_is_unread(entry, walk.count - 1, ack->taken);
         has_unread |= is_unread;
         out->has_read_message |= !is_unread && journal_is_message(entry);
+        has_read_cancel |= !is_unread && journal_is_cancel(entry);
         if (is_unread && unread_message.len == 0 && journal_is_message(entry)) {
             unread_message = entry;
             is_late = walk.count > item->kept_signals;
@@ -52,7 +53,7 @@ int restarts_judge(const struct cacheq *cacheq, const struct apply_context *cont
     /* A job that has read messages before its restart may have missed a later one by its time.
      * A cancelled run had no reason to read any. */
     const bool reads =
-        out->has_read_message || (item->reads_messages != 0 && is_late) || ack->removes;
+        out->has_read_message || (item->reads_messages != 0 && is_late) || has_read_cancel;
     out->action = ack->restarts                      ? RESTARTS_AGAIN
                   : unread_message.len > 0 && !reads ? RESTARTS_BURY
                   : has_unread && ack->all_read      ? RESTARTS_REFUSE

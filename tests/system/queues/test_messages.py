@@ -125,16 +125,18 @@ def test_a_message_that_comes_just_before_the_ack_restarts_its_job(api):
 
 
 @both_ways
-def test_an_ack_that_removes_its_job_loses_no_message(api, send):
+@pytest.mark.parametrize("removes", [True, False])
+def test_a_message_that_follows_a_cancel_restarts_its_job(api, send, removes):
     def remove(lease, **fields):
         return send(api, "/queue/ack", {"key": "q", "id": lease["id"], "remove": True} | fields)
 
-    expect(api.push("q", "old", order_key="k"), 200)
+    job = api.push("q", "old", order_key="k").json["job"]
     lease = take(api)
+    expect(signal(api, job, "#cancel"), 200)
     send_message(api)
     for wrong in {"restart": "new"}, {"result": "1"}:
         assert "'remove'" in expect(remove(lease, **wrong), 400).json["message"]
-    expect(remove(lease), 200)
+    expect(remove(lease, taken=[0], remove=removes), 200)
     lease = take(api)
     assert lease["journal"] == [MESSAGE]
     expect(remove(lease, taken=[0]), 200)
