@@ -7,6 +7,8 @@ from harness.wait import Timeout, until
 
 from .driver import PATIENCE
 
+PARKING = {"js", "go"}  # their calls never return once a stop has refused a step
+
 
 def step(name, tries=None):
     return {"op": "step", "name": name} | ({"tries": tries} if tries else {})
@@ -30,6 +32,10 @@ def is_suspension(ask):
 
 def is_step_failure(ask):
     return bool(ask.error) and ask.error["type"] in ("StepFailed", "STEP_FAILED")
+
+
+def is_cancel(ask):
+    return bool(ask.error) and ask.error["type"] in ("Cancelled", "CANCELLED")
 
 
 class Run:
@@ -70,7 +76,7 @@ class Run:
         """The message of the error with which the actions fail."""
         ask = self.outcome()
         assert ask.error, ask.results
-        assert not (is_suspension(ask) or is_step_failure(ask)), ask.error
+        assert not (is_suspension(ask) or is_step_failure(ask) or is_cancel(ask)), ask.error
         return ask.error["message"]
 
     def failure(self):
@@ -129,16 +135,15 @@ class Run:
         assert is_suspension(self.outcome()), self.ask.error or self.ask.results
         self.reraise()
 
-    @property
-    def sees_stops(self):
-        """Whether the handler gets an error from a step that a stop refuses."""
-        return self.ask.driver.name != "js"
+    def is_cancelled(self, action):
+        self.start(action)
+        assert is_cancel(self.outcome()), self.ask.error or self.ask.results
 
-    def ends_at_stop(self, work):
-        """A stop has refused a step. A handler that learns of that passes it on."""
-        if self.sees_stops:
+    def ends_at_stop(self, work, **ending):
+        """A stop has refused a step. Only Python's handler learns of that, and passes it on."""
+        if self.ask.driver.name not in PARKING:
             assert is_suspension(self.outcome())
-            self.reraise()
+            self.end(**ending or {"raise": True})
         work.result()
         assert self.arrivals.empty(), "the handler must not continue"
 
@@ -195,6 +200,10 @@ def wait_state(api, job, state, queue="jobs"):
 
 def wait_dead(api, job):
     return wait_state(api, job, "ready", "dead")
+
+
+def wait_gone(api, job):
+    until(lambda: not find(api, job), "the job has left its queue", PATIENCE, 0.02)
 
 
 def wait_completed(api, count=1):

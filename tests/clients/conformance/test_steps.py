@@ -228,8 +228,11 @@ def test_a_signal_that_cannot_arrive_is_an_error(db, api):
     jobs("queue.remove", ids=[job])
     jobs.fails("queue.signal", "NotFound", id=job, name="go", data=1)
     late = {"op": "signal", "queue": jobs, "id": job, "name": "go", "data": 1}
-    assert db.fails("tx", calls=[*EFFECT, late]).call == 1
+    error = db.fails("tx", "JobEnded", calls=[*EFFECT, late])
+    assert error.call == 1 and not error.is_a("NotFound") and "optional" in error.message.lower()
     assert reading.counter(api, "effects") == 0
+    db("tx", calls=[*EFFECT, late | {"optional": True}])
+    assert reading.counter(api, "effects") == 1
 
 
 def test_a_handler_s_signal_to_an_ended_job_refuses_its_ack(db, api):

@@ -11,9 +11,10 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import PATIENCE, also_green
+from .driver import NAMES, PATIENCE, also_green
 from .proxy import drop_answer, has, reply, with_json
 from .runs import (
+    PARKING,
     Player,
     branch,
     find,
@@ -208,11 +209,6 @@ def refuse_a_neighbour(jobs, proxy):
     return work, run, running
 
 
-def needs_error_at_stop(run):
-    if not run.sees_stops:
-        pytest.skip("in this library, a step that a stop refuses never returns")
-
-
 @also_green
 def test_a_worker_that_stops_finishes_its_step_and_hands_the_job_on(db, api, driver):
     jobs, job = begin(db)
@@ -226,18 +222,29 @@ def test_a_worker_that_stops_finishes_its_step_and_hands_the_job_on(db, api, dri
     assert Player(jobs).next().attempt == 1
 
 
-def test_a_handler_may_fail_its_job_after_the_stop_has_refused_a_step(db, api):
+@pytest.mark.parametrize("name", [name for name in NAMES if name in PARKING])
+def test_a_stop_releases_the_locks_of_the_handler_that_it_abandons(db, api):
+    jobs, _ = begin(db)
+    actions = [branch({"op": "lock", "name": "account", "client": db}, step("a"), step("b"))]
+    work, run, (running,) = stop_during(jobs, actions, ["a"])
+    running.answer()
+    run.ends_at_stop(work)
+    assert not db("locks", prefix="")
+
+
+@pytest.mark.parametrize("name", [name for name in NAMES if name not in PARKING])
+@pytest.mark.parametrize(("ending", "error"), [({"dead": "undone"}, "undone"), ({}, "Suspended")])
+def test_a_handler_that_catches_the_stop_makes_a_dead_letter(db, api, ending, error):
     """It may have undone the finished steps, so the job must not continue."""
     jobs, job = begin(db, max_attempts=5)
     work, run, (running,) = stop_during(jobs, [step("a")], ["a"])
-    needs_error_at_stop(run)
     running.answer()
     run.results()
     run.start(step("b"))
     assert is_suspension(run.outcome())
-    run.end(dead="undone")
+    run.end(**ending)
     work.result()
-    assert "undone" in wait_dead(api, job)["error"]
+    assert error in wait_dead(api, job)["error"]
 
 
 def test_a_step_that_the_stop_refuses_waits_for_the_running_ones(db, api, proxy):
@@ -246,23 +253,30 @@ def test_a_step_that_the_stop_refuses_waits_for_the_running_ones(db, api, proxy)
     work, run, running = refuse_a_neighbour(jobs, proxy)
     assert run.is_waiting(db)
     running.answer()
-    if run.sees_stops:
-        assert is_suspension(run.outcome()) and steps_of(find(api, job)) == ["a", "running"]
-        run.reraise()
-    work.result()
+    run.ends_at_stop(work)
     assert steps_of(item := find(api, job)) == ["a", "running"] and item["state"] == "ready"
+
+
+@pytest.mark.parametrize("name", [name for name in NAMES if name in PARKING])
+def test_the_error_of_a_neighbour_does_not_reach_a_stopped_handler(db, api, proxy):
+    jobs, job = begin(db)
+    work, run, running = refuse_a_neighbour(jobs, proxy)
+    assert run.is_waiting(db)
+    running.answer(final="its pool was closed")
+    run.ends_at_stop(work)
+    assert {"state": "ready", "attempts": 0}.items() <= find(api, job).items()
 
 
 @pytest.mark.long
 @pytest.mark.timing
+@pytest.mark.parametrize("name", [name for name in NAMES if name != "js"])
 def test_all_refused_steps_together_wait_for_less_than_the_grace_of_kubernetes(db, api, proxy):
     jobs, job = begin(db)
     work, run, running = refuse_a_neighbour(jobs, proxy)
-    needs_error_at_stop(run)
     began = time.monotonic()
-    for name in "bcd":
+    for later in "bcd":
         assert is_suspension(run.outcome())
-        run.start(step(name))
+        run.start(step(later))
     assert is_suspension(run.outcome())
     timing.expect_below(time.monotonic() - began, 15, "the wait for the running step")
     running.answer(fail="its group has cancelled it")
@@ -273,12 +287,13 @@ def test_all_refused_steps_together_wait_for_less_than_the_grace_of_kubernetes(d
 
 def test_a_running_step_may_fail_its_job_after_the_stop_has_refused_another(db, api, proxy):
     jobs, job = begin(db, max_attempts=5)
-    _, run, running = refuse_a_neighbour(jobs, proxy)
+    work, run, running = refuse_a_neighbour(jobs, proxy)
     db("set", key="meanwhile", value="1")  # the refusal comes before this write has ended
     running.answer(dead="fraud")
-    if run.sees_stops:
+    if db.driver.name not in PARKING:
         assert run.outcome().error
         run.reraise()
+    work.result()
     assert "fraud" in wait_dead(api, job)["error"]
 
 

@@ -1,8 +1,9 @@
-"""All libraries run drawn handlers of one queue, amid deploys, and killed or frozen processes.
+"""All libraries run drawn handlers of one queue, amid deploys, snapshots, kills and freezes.
 
 No finished step may run again, each step's transaction must commit once, and all runs of a job must
 get the same results, signals and timeouts. A saga must end fully done or fully undone, and must not
-be undone before a step has used up its tries.
+be undone before a step has used up its tries, or a cancel has come. Each message must be read
+exactly once and in order, whatever restarts and ends its job, unless a cancel has dropped it.
 """
 
 import collections
@@ -11,8 +12,10 @@ import contextlib
 import itertools
 import math
 import random
+import re
 import signal
 import threading
+import time
 
 import pytest
 
@@ -22,10 +25,11 @@ from harness.wait import until
 from . import reading
 from .driver import NAMES, Failed
 from .proxy import drop_answer, is_write
-from .runs import branch, is_step_failure, sleep, step, wait
+from .runs import branch, is_cancel, is_step_failure, sleep, step, wait
 from .test_stalls import ON_A_LOOP
 
 JOBS = 12  # for each fault
+ENTITIES = 6
 LEASE = 4
 FAILING = 0.1  # of the steps' functions
 DECLINED = 0.01  # of those of sagas, with StepFailed
@@ -36,6 +40,10 @@ PATIENCE = 120
 
 class StepFailed(Exception):
     """Stands for the library's error in a drawn handler."""
+
+
+class Cancelled(Exception):
+    """The same for a cancel."""
 
 
 def is_undo(name):
@@ -49,11 +57,14 @@ def steps_in(actions):
 
 
 class Job:
-    """A drawn handler, and what its runs have seen. A saga undoes its steps after StepFailed."""
+    """A drawn handler, and what its runs have seen. A saga undoes its steps after StepFailed, or
+    after a cancel."""
 
     def __init__(self, number, chance):
         self.key, self.id = f"jobs/{number}", None
         self.is_saga = chance.random() < 0.5
+        self.gets_cancel = self.is_saga and chance.random() < 0.3
+        self.cancel = None  # "sent", and then what the call has returned
         self.parts = []  # each is a list of actions that run side by side
         self.signals = []  # in the order in which the handler must get them
         self.seen = {}  # the first outcome of each step and wait
@@ -95,18 +106,33 @@ class Job:
                 self.note(action["name"], result)
 
     def run(self):
-        """Yields the actions of one run, and gets their results. Returns how the job ends."""
+        """Yields the actions of one run, and gets their results. Returns the last answer."""
+        ending = "done"
         for place, actions in enumerate(self.parts):
-            if actions[0]["op"] == "wait":
-                yield from self.wait_for_signal(place, actions[0])
-                continue
             try:
-                self.note_results(actions, (yield actions))
-            except StepFailed:
-                for undos in filter(None, [self.before_undo, *self.undos(place)]):
+                if actions[0]["op"] == "wait":
+                    yield from self.wait_for_signal(place, actions[0])
+                else:
+                    self.note_results(actions, (yield actions))
+            except StepFailed, Cancelled:
+                if self.before_undo:
+                    with contextlib.suppress(Cancelled):  # it may come after StepFailed
+                        yield self.before_undo
+                for undos in filter(None, self.undos(place)):
                     self.note_results(undos, (yield undos))
-                return "undone"
-        return "done"
+                ending = "undone"
+                break
+        return {"calls": [{"op": "append", "key": self.key, "value": f"{ending} "}]}
+
+    def ended_steps(self):
+        """The steps that must not run any more."""
+        undone = {} if self.undoes_from is None else steps_in(itertools.chain(*self.parts))
+        return {*self.seen, *undone}
+
+    def begin_step(self, name, running):
+        self.begun.add(name)
+        if is_undo(name):
+            self.note_undo(int(name.split("/")[1]), running)
 
     def undos(self, place):
         """The groups of steps that undo the parts up to this one, which has failed."""
@@ -126,7 +152,8 @@ class Job:
         assert all(map(is_undo, running)), f"{self.key}: an undo has overtaken a step: {running}"
         assert self.undoes_from in (None, place), f"{self.key}: another part has failed before"
         self.undoes_from = place
-        assert any(
+        is_cancelled = self.cancel and not steps_in(self.parts[place])
+        assert is_cancelled or any(
             name in self.declined or self.errors[name] >= one.get("tries", math.inf)
             for name, one in steps_in(self.parts[place]).items()
         ), f"{self.key}: part {place} is undone after the errors {dict(self.errors)}"
@@ -143,6 +170,9 @@ class Job:
 
     def judge(self, stored):
         """Returns how the job has ended."""
+        if self.cancel == "removed":
+            assert self.key not in stored and not self.begun, f"{self.key}: it has run"
+            return "removed"
         *commits, ending = stored[self.key].split()
         names, place = [commit.partition(":")[0] for commit in commits], self.undoes_from
         assert ending == ("done" if place is None else "undone"), self.key
@@ -157,7 +187,62 @@ class Job:
         assert self.begun <= whole.keys() | failed.keys(), f"{self.key}: a step was not undone"
         assert not failed or failed.keys() - names, f"{self.key}: no step has failed: {commits}"
         assert names == sorted(names, key=is_undo), f"{self.key}: an undo came early: {commits}"
+        return "cancelled" if place is not None and not failed else ending
+
+
+class Entity:
+    """The jobs of an order key, which messages start. A job's value is its key and its round."""
+
+    is_saga = False
+
+    def __init__(self, number, chance):
+        self.key, self.seed = f"entities/{number}", chance.random()
+        self.sent = 0  # the messages are numbered from 0
+        self.cancels = {}  # what they have returned, by the number of the messages before them
+        self.read = set()  # the steps whose results a run has got
+
+    def run(self, round):
+        chance = random.Random(f"{self.seed} {round}")  # all runs of a round take the same path
+        turns, pause = chance.randint(1, 4), chance.choice([0, 0.1, 0.3])
+        restart = {"restart": f"{self.key} {int(round) + 1}"}
+        endings = [{}, {}, restart] if round == "0" else [{}, restart, restart]
+        ending, after_cancel = chance.choice(endings), chance.choice([{}, {"cancelled": True}])
+        try:
+            for turn in range(turns):
+                yield [sleep(str(turn), pause)]
+                (number,) = yield [wait("message", pause)]
+                if number is None:
+                    return {}
+                yield [step(f"read {number}")]
+                self.read.add(f"read {number}")
+        except Cancelled:
+            yield [step("cleanup")]
+            return after_cancel
         return ending
+
+    def ended_steps(self):
+        return self.read.copy()
+
+    def begin_step(self, name, running):
+        pass
+
+    def draw_error(self, name, chance):
+        return {"fail": "a hiccup"} if chance.random() < FAILING else {}
+
+    def judge(self, stored):
+        """Returns the number of messages that cancels have dropped."""
+        commits = re.findall(r"(?:read (\d+)|cleanup):", stored.get(self.key, ""))
+        expected, has_cleaned_up = 0, False
+        for commit in [*commits, str(self.sent)]:
+            if not commit:
+                has_cleaned_up = True
+                continue
+            number, cancel = int(commit), self.cancels.get(int(commit))
+            assert number >= expected, f"{self.key}: {number} is read twice, or late: {commits}"
+            is_dropped = cancel == "removed" or (cancel and has_cleaned_up)
+            assert number == expected or is_dropped, f"{self.key}: {expected} is lost: {commits}"
+            expected, has_cleaned_up = number + 1, False
+        return self.sent - len([commit for commit in commits if commit])
 
 
 class Worker:
@@ -177,7 +262,7 @@ class Worker:
         try:
             if ask.step:
                 self.perform(ask)
-            elif ask.error and not is_step_failure(ask):
+            elif ask.error and not (is_step_failure(ask) or is_cancel(ask)):
                 self.storm.errors[ask.error["type"]] += 1
                 ask.answer(**{"raise": True})
             else:
@@ -189,14 +274,16 @@ class Worker:
         if ask.run:
             job, run, _ = self.runs[ask.run]
         else:
-            run = (job := self.storm.jobs[int(ask.value)]).run()
+            key, *round = ask.value.split()
+            run = (job := self.storm.by_key[key]).run(*round)
+        error = ask.error and (Cancelled if is_cancel(ask) else StepFailed)
         try:
-            actions = run.throw(StepFailed) if ask.error else run.send(ask.results)
+            actions = run.throw(error) if error else run.send(ask.results)
         except StopIteration as end:
-            ask.answer(calls=[{"op": "append", "key": job.key, "value": f"{end.value} "}])
+            self.storm.restarts += "restart" in end.value
+            ask.answer(**end.value)
         else:
-            undone = {} if job.undoes_from is None else steps_in(itertools.chain(*job.parts))
-            self.runs[ask.run or ask.number] = job, run, {*job.seen, *undone}
+            self.runs[ask.run or ask.number] = job, run, job.ended_steps()
             ask.answer(do=actions, settle=self.settles(job, actions))
 
     def settles(self, job, actions):
@@ -208,10 +295,8 @@ class Worker:
     def perform(self, ask):
         job, _, ended = self.runs[ask.run]
         assert ask.step not in ended, f"{job.key}: step {ask.step} runs after its end or an undo"
-        job.begun.add(ask.step)
-        if is_undo(ask.step):
-            running = [one.step for one in ask.driver.asks.copy().values() if one.run == ask.run]
-            job.note_undo(int(ask.step.split("/")[1]), running)
+        running = [one.step for one in ask.driver.asks.copy().values() if one.run == ask.run]
+        job.begin_step(ask.step, running)
         chance, result = self.storm.chance, f"{ask.step}:{next(self.storm.numbers)}"
         calls = [{"op": "append", "key": job.key, "value": result + " "}]
         answer = {"result": result, "calls": calls} | job.draw_error(ask.step, chance)
@@ -234,14 +319,20 @@ class Storm:
         self.plan = random.Random(seeds.draw())  # only the test's thread draws from it
         self.chance, self.numbers = random.Random(seeds.draw()), itertools.count()
         self.jobs, self.sending, self.findings = [], [], []
+        self.entities = [Entity(number, self.plan) for number in range(ENTITIES)]
+        self.by_key = {entity.key: entity for entity in self.entities}
+        self.is_calm, self.restarts = threading.Event(), 0
         self.has_ended = threading.Event()  # after a failure, no sender must wait for its job
         self.steps, self.errors = collections.Counter(), collections.Counter()
         self.queues = [self.open_queue(connect(name)) for name in NAMES]
         self.workers = {name: Worker(self, name) for name in NAMES}
+        for entity in self.entities:
+            chance = random.Random(self.plan.random())
+            self.sending.append(senders.submit(self.send_messages, entity, chance))
 
     @staticmethod
     def open_queue(db):
-        return db.open("queue", name="jobs", lease=LEASE)
+        return db.open("queue", name="jobs", lease=LEASE, max_attempts=1000, dead="dead")
 
     def wait_until(self, condition, what):
         def check():
@@ -256,16 +347,44 @@ class Storm:
         for _ in range(count):
             self.jobs.append(job := Job(len(self.jobs), self.plan))
             queue, seed = self.plan.choice(self.queues), self.plan.random()
-            pushing = queue.start("queue.push", value=str(len(self.jobs) - 1), order_key=job.key)
+            self.by_key[job.key] = job
+            pushing = queue.start("queue.push", value=job.key, order_key=job.key, once=job.key)
             job.id = pushing.result(PATIENCE)
             self.sending.append(self.senders.submit(self.send, queue, job, random.Random(seed)))
+            if job.gets_cancel:
+                self.sending.append(self.senders.submit(self.cancel_saga, queue, job, seed))
+
+    @staticmethod
+    def cancel(queue, id):
+        try:
+            return queue.start("queue.cancel", id=id).result(PATIENCE)
+        except Failed as error:
+            assert error.is_a("NotFound"), error
+            return None
+
+    def cancel_saga(self, queue, job, seed):
+        time.sleep(random.Random(seed).choice([0, 0.05, 0.2, 0.5]))
+        job.cancel = "sent"
+        job.cancel = self.cancel(queue, job.id)
+
+    def send_messages(self, entity, chance):
+        """They come in bursts, so they race with the end of their job. Any library sends each."""
+        while not (self.is_calm.wait(chance.choice([0, 0, 0.3, 1, 2])) or self.has_ended.is_set()):
+            queue, to = chance.choice(self.queues), {"order_key": entity.key}
+            message = {"name": "message", "data": entity.sent, "start": f"{entity.key} 0"}
+            queue.start("queue.signal_by_key", **to, **message).result(PATIENCE)
+            entity.sent += 1
+            if chance.random() < 0.1:
+                for job in queue.start("queue.items", **to).result(PATIENCE):
+                    entity.cancels[entity.sent] = self.cancel(queue, job["id"])
 
     def send(self, queue, job, chance):
         """Each signal comes early or late, by id or by order key, and some come twice."""
         ways = [("queue.signal", {"id": job.id}), ("queue.signal_by_key", {"order_key": job.key})]
 
         def is_late(place):
-            return (place, 0) in job.seen or job.undoes_from is not None or self.has_ended.is_set()
+            is_over = job.undoes_from is not None or job.cancel == "removed"
+            return (place, 0) in job.seen or is_over or self.has_ended.is_set()
 
         for name, place in job.signals:
             if chance.random() < 0.7:
@@ -276,7 +395,7 @@ class Storm:
                 try:
                     sending.result(PATIENCE)
                 except Failed as error:
-                    may_have_ended = is_repeat or job.undoes_from is not None
+                    may_have_ended = is_repeat or job.undoes_from is not None or job.cancel
                     assert may_have_ended and error.is_a("NotFound"), error
 
     def trap(self, name, act):
@@ -339,7 +458,7 @@ def held_by(api, process):
 def test_no_step_repeats_no_signal_is_lost_and_no_saga_ends_halfway(
     make_cluster, make_proxy, get_driver, request
 ):
-    cluster = make_cluster(3).start()
+    cluster = make_cluster(3, raft={"snapshotLogSize": "32KiB"}).start()
     cluster.wait_voters()
     token, proxy = cluster.create_key("steps"), make_proxy(cluster)
     chance = random.Random(seeds.draw())
@@ -366,13 +485,24 @@ def test_no_step_repeats_no_signal_is_lost_and_no_saga_ends_halfway(
         else:
             with client() as api:
                 storm.freeze_worker(victim, api)
+    storm.is_calm.set()
+    storm.wait_until(lambda: all(one.done() for one in storm.sending), "all signals are sent")
     with client() as api:
         storm.wait_until(lambda: reading.items(api, "jobs") == (0, 0, 0), "all jobs have ended")
         stored = reading.values(api)
+        letters = api.get_path("/queue/items", key="dead", journal="true").json.get("data")
+        assert not letters, f"{letters}"
     senders.shutdown()
     storm.wait_until(lambda: True, "nothing is wrong")
     endings = [job.judge(stored) for job in storm.jobs]
     sagas = collections.Counter(itertools.compress(endings, (job.is_saga for job in storm.jobs)))
     print(f"{len(storm.jobs)} jobs; sagas: {dict(sagas)}")
     print(f"steps: {dict(storm.steps)}; errors: {dict(storm.errors)}")
-    assert sagas["done"] and sagas["undone"]
+    sent = sum(entity.sent for entity in storm.entities)
+    dropped = sum(entity.judge(stored) for entity in storm.entities)
+    cancels = collections.Counter(one for it in storm.entities for one in it.cancels.values())
+    print(f"{sent} messages, {dropped} dropped by cancels: {dict(cancels)}")
+    snapshots = [len(node.log.so_far("snapshot_made")) for node in cluster.nodes]
+    print(f"{storm.restarts} restarts; snapshots: {snapshots}")
+    assert sagas["done"] and sagas["undone"] and sagas["cancelled"]
+    assert storm.restarts and cancels["requested"] and dropped < sent / 2 and all(snapshots)

@@ -15,7 +15,6 @@ from .proxy import drop_answer, has
 from .runs import (
     Player,
     find,
-    is_suspension,
     sleep,
     step,
     steps_of,
@@ -273,10 +272,7 @@ def test_a_stop_uses_no_try_and_makes_no_dead_letter(db, api, error):
     if error == "final":
         run.failure()
         run.start(step("undo"))
-    if run.sees_stops:
-        assert is_suspension(run.outcome())
-        run.end(**{"final": "hopeless"} if error == "final" else {"raise": True})
-    work.result()
+    run.ends_at_stop(work, **{"final": "hopeless"} if error == "final" else {})
     assert steps_of(item := find(api, job)) == ["#failed book"] * (error == "final")
     assert (item["state"], item["attempts"]) == ("ready", 0)
 
