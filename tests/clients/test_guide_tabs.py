@@ -495,25 +495,31 @@ def _(example: Example, api: Client) -> None:
     assert example.shell.run("insic subscribe 'answer/*' --after 0 | grep -m 1 cancelled")
 
 
+def signal_when_in(api: Client, queue: str, pause: str, name: str = "#skip") -> None:
+    def is_there() -> list[dict[str, object]]:
+        found = api.all_items(queue, state="delayed", journal="true")
+        return [item for item in found if item["journal"][-1].get("step") == pause]
+
+    (item,) = until(is_there, f"a job is in {pause}", 30)
+    signal = {"key": queue, "job": item["job"], "signal": name, "value": "true"}
+    expect(api.post("/queue/signal", signal), 200)
+
+
 @checks("Waiting for an approval")
 def _(example: Example, api: Client) -> None:
-    def skip_when_in(pause: str) -> None:
-        def is_there() -> list[dict[str, object]]:
-            found = api.all_items("refunds", state="delayed", journal="true")
-            return [item for item in found if item["journal"][-1].get("step") == pause]
-
-        (item,) = until(is_there, f"a job is in {pause}", 30)
-        skip = {"key": "refunds", "job": item["job"], "signal": "#skip", "value": "true"}
-        expect(api.post("/queue/signal", skip), 200)
-
-    fill(api, "refunds", 8, 9)
+    fill(api, "refunds", 8)
     worker = example.start()
-    until(lambda: lengths(api, "refunds") == (0, 0, 2), "both jobs wait", 30)
+    until(lambda: lengths(api, "refunds") == (0, 0, 1), "the job waits", 30)
     worker.kill()
-    example.run(1)
+    assert (example.run(1), example.run(1)) == ("", "started before\n")
+    page = (SOURCE / "docs/guide/steps.md").read_text()
+    example.shell.run(*re.findall("`(insic queue signal .*?)`", page))
+    (job,) = api.all_items("refunds", order_key="9", journal="true")
+    decision = {"signal": "decision", "value": '"yes"'}
+    assert job["journal"] == [decision | {"unique": "form 4711"}, decision]
     example.start()
-    skip_when_in("#sleep before the survey")
-    skip_when_in("#wait 1 decision")
+    signal_when_in(api, "refunds", "#sleep before the survey")
+    signal_when_in(api, "refunds", "#wait 1 decision")
     until(lambda: lengths(api, "refunds") == (0, 0, 0), "both jobs have ended", 30)
     assert [api.get(f"refund/{order}").data for order in (8, 9)] == ["declined", "paid"]
     assert example.printed() == ["90 refund 9"] and api.queue_peek("surveys").json["value"] == "9"
@@ -523,22 +529,50 @@ def _(example: Example, api: Client) -> None:
 def _(example: Example, api: Client) -> None:
     expect(api.queue_new("trips", max_attempts=2, dead="trips.dead"), 200)
     example.start()
-    for trip, outcome in ("car", "cancelled"), ("7", "booked"):  # the trip "car" gets no car
+    for trip, signal in ("car", None), ("7", "#skip"), ("8", "#cancel"):  # "car" gets no car
         expect(api.push("trips", trip), 200)
+        if signal:
+            signal_when_in(api, "trips", "#sleep cool off", signal)
         until(lambda: lengths(api, "trips") == (0, 0, 0), "the trip has ended", 30)
-        assert api.get(f"trip/{trip}").data == outcome
+        assert api.get(f"trip/{trip}").data == ("booked" if trip == "7" else "cancelled")
     undone = ["book flight car", *["book car car"] * 3, "car car", "flight car"]
-    assert example.printed() == [*undone, "book flight 7", "book car 7", "book hotel 7"]
+    booked = [f"book {part} {trip}" for trip in "78" for part in ("flight", "car", "hotel")]
+    assert example.printed() == [*undone, *booked, "hotel 8", "car 8", "flight 8"]
 
 
-@checks("One job for each order")
+@checks("Cancelling with a cleanup")
 def _(example: Example, api: Client) -> None:
-    assert (example.run(), example.run()) == ("", "started before\n")
-    page = (SOURCE / "docs/guide/workflows.md").read_text()
-    example.shell.run(*re.findall("`(insic queue signal .*?)`", page))
-    (job,) = api.all_items("refunds", journal="true")
-    decision = {"signal": "decision", "value": '"yes"'}
-    assert job["journal"] == [decision | {"unique": "form 4711"}, decision]
+    fill(api, "trips", "begun", "new")
+    expect(api.pop("trips", lease=600), 200)
+    jobs = [api.all_items("trips", state=state)[0]["job"] for state in ("leased", "ready")]
+    assert [example.run(JOB=job) for job in jobs] == ["", "nothing was booked\n"]
+    assert lengths(api, "trips") == (0, 1, 0)
+
+
+@checks("Messages that start their job")
+def _(example: Example, api: Client) -> None:
+    example.start()
+    listed(api, "digests")
+    signal_when_in(api, "digests", "#sleep collect")
+    assert example.printed(1) == ["ada a like a comment"]
+    until(lambda: lengths(api, "digests") == (0, 0, 0), "the job has ended", 30)
+
+
+@checks("An entity that lives for ever")
+def _(example: Example, api: Client) -> None:
+    example.start()
+    for month, signal in (1, "#skip"), (2, "quit"):
+        assert example.printed(month)[-1] == f"ada {month}"
+        signal_when_in(api, "subscriptions", "#wait 1 quit", signal)
+    until(lambda: lengths(api, "subscriptions") == (0, 0, 0), "the job has ended", 30)
+
+
+@checks("The long loop of an agent")
+def _(example: Example, api: Client) -> None:
+    fill(api, "agents", "")
+    example.start()
+    (report,) = until(lambda: api.iterate("report/").data, "the agent is done", 30)
+    assert api.get(report).data == "20"  # the summary of its first round
 
 
 @checks("Child jobs")
@@ -555,7 +589,7 @@ def _(example: Example, api: Client) -> None:
     assert example.printed(1) == ["2"]
 
 
-@checks("A lock, a stream of messages, and a debounce")
+@checks("A debounce")
 def _(example: Example, api: Client) -> None:
     example.start()
     until(lambda: listed(api, "index").get("blocked") == 2, "all edits wait", 30)
