@@ -382,6 +382,7 @@ def test_journals_at_their_limits_return(pair):
     spare = (4 << 20) - len(json.dumps(long, separators=(",", ":"))) + 1
     long[0] = step("0000", "r" * (806 + spare))
     ok(pair.past.queue_new("q"))
+    entries += [step(str(number), 1) for number in range(50_000)]
     ok(pair.past.push("q", "entries", journal=entries))
     job = ok(pair.past.push("q", "v" * 3_000_000, journal=long))["job"]
     assert pair.past.queue_items("q", job=job, values="false").data[0]["journal_bytes"] == 4 << 20
