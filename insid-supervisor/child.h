@@ -24,6 +24,7 @@ struct child {
     uint64_t deadline_ms;   /* when the state times out; 0: never */
     bool beat_open;         /* a heartbeat is unanswered */
     bool served;            /* the current process has reported READY */
+    bool restarts_node;     /* it has exited with PROC_EXIT_RESTART_NODE */
     bool late;              /* the log already has a warning about the slow start */
     bool is_garbled;        /* the log already has a warning about unknown control messages */
     bool asked;             /* an operator requested a restart: no delay before it */

@@ -41,7 +41,7 @@
     X(HANGUP, "hangup")             /* the worker's end of the channel is closed */                \
     X(TIMEOUT, "timeout")           /* the state's time limit has passed */                        \
     X(EXITED, "exited")             /* the process exited */                                       \
-    X(GAVE_UP, "gave_up")           /* the process exited with PROC_EXIT_STOP_NODE */              \
+    X(GAVE_UP, "gave_up")           /* its exit status asks to stop the whole node */              \
     X(SPAWN_FAILED, "spawn_failed") /* fork failed */                                              \
     X(YIELDED, "yielded")           /* the worker has handed over leadership, if it had it */      \
     X(RESTART, "restart")           /* an operator requested a restart */                          \

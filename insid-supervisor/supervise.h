@@ -16,8 +16,8 @@ void supervise_hold_signals(void);
 #define SUPERVISE_AGAIN (-1)
 
 /* Returns the exit status of insid: 0 stopped on request, 1 failed. Returns SUPERVISE_AGAIN if the
- * node was stopped because its files on tmpfs were lost; the caller may release, lock and prepare
- * it and run it again. */
+ * node was stopped because its log or its files on tmpfs were lost; the caller may release, lock
+ * and prepare it and run it again. */
 int supervise_node(const struct supervise_options *options);
 
 #endif

@@ -229,8 +229,11 @@ static void supervise_act(struct supervisor *supervisor, struct child *child,
         supervise_abandon(supervisor, child);
         break;
     case CHILD_ACTION_STOP_NODE:
-        LOG_ERROR("child_gave_up", LOG_STR("child", child->name), LOG_STR("reason", child->reason));
-        supervisor->failed = true;
+        if (!child->restarts_node) {
+            LOG_ERROR("child_gave_up", LOG_STR("child", child->name),
+                      LOG_STR("reason", child->reason));
+            supervisor->failed = true;
+        }
         supervise_stop(supervisor);
         break;
     default:
@@ -395,7 +398,9 @@ static void supervise_log_exit(const struct child *child, int status, enum log_l
 void supervise_ended(struct supervisor *supervisor, struct child *child, int status)
 {
     bool clean = WIFEXITED(status) && WEXITSTATUS(status) == 0;
-    bool gave_up = WIFEXITED(status) && WEXITSTATUS(status) == PROC_EXIT_STOP_NODE;
+    child->restarts_node = WIFEXITED(status) && WEXITSTATUS(status) == PROC_EXIT_RESTART_NODE;
+    bool gave_up =
+        child->restarts_node || (WIFEXITED(status) && WEXITSTATUS(status) == PROC_EXIT_STOP_NODE);
     supervise_receive(supervisor, child); /* reads the last messages, for example READY */
     child_close(child);
     supervise_log_exit(child, status,

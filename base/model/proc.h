@@ -62,7 +62,8 @@ enum proc_fd {
  * supervisor then stops the node and exits with status 1. It restarts a worker that ends in any
  * other way. */
 #define PROC_EXIT_STOP_NODE 3
-#define PROC_EXIT_MISUSED 2 /* wrong arguments */
+#define PROC_EXIT_RESTART_NODE 4 /* the supervisor stops all workers, and starts the node anew */
+#define PROC_EXIT_MISUSED 2      /* wrong arguments */
 
 /* Arguments of a worker: --node <id> --index <n> --config-name <path>. Raft also gets --found or
  * --found-anew if insid was started with it. A confined worker gets --landlock=<ABI> and --seccomp,

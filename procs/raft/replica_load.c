@@ -14,6 +14,7 @@
 #include "base/node/root_scope_file.h"
 #include "base/os/failpoint.h"
 #include "ipc/entry.h"
+#include "procs/raft/diagnose/last_copy.h"
 #include "procs/raft/members/found_once.h"
 #include "procs/raft/recovery/recovery.h"
 #include "procs/raft/recovery/recovery_log.h"
@@ -462,6 +463,7 @@ bool replica_load(struct replica *replica, struct wal_state *state)
     struct process *process = replica->process;
     const uint64_t begin_ns = clock_boot_ns();
     struct replica_base base;
+    last_copy_guard(process, replica->board);
     int error = discard_finish(&process->paths);
     error = error != 0 ? error : damage_finish(&process->paths);
     error = error != 0 ? error : recovery_finish(&process->paths);

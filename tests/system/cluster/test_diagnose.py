@@ -4,6 +4,7 @@ import hashlib
 import os
 import re
 import shutil
+import signal
 import socket
 import subprocess
 from contextlib import closing, contextmanager, nullcontext
@@ -289,6 +290,21 @@ def test_maps_without_any_trace_of_a_log_are_set_aside(stopped):
     stopped.kill()
     assert stopped.start().stop() == 0
     assert maps_aside(stopped) == [folder] and has_value(folder)
+
+
+@pytest.mark.gate
+def test_maps_are_set_aside_if_only_raft_starts_without_the_log(cluster, stopped):
+    cluster.allow("event=log_vanished")
+    assert kept(stopped.start()) == ["older", "newest"]
+    lose_log(stopped)
+    for record in "log-end", "end-of-log":
+        Path(stopped.data, record).unlink()
+    stopped.signal_worker("raft", signal.SIGKILL)
+    assert has_value(stopped.log.wait_for("maps_set_aside").fields["folder"])
+    stopped.wait_ready()
+    assert kept(stopped) == []
+    # Another raft would begin a log while the workers save their maps.
+    assert len(stopped.log.so_far("child_restarting", child="raft")) == 1
 
 
 def test_nodes_without_their_logs_join_a_cluster_but_found_none(three):
