@@ -155,7 +155,10 @@ Test(json_parse, utf_16_is_named)
 
 Test(json_parse, a_name_may_not_come_twice)
 {
+    char reason[JSON_REASON_BYTES];
     cr_expect_eq(parse(TEXT("{\"a\":1,\"a\":1}")), JSON_MALFORMED);
+    json_reason(&body, reason);
+    cr_expect_not_null(strstr(reason, "duplicate name"), "%s", reason);
     cr_expect_eq(parse(TEXT("{\"a\":1,\"\\u0061\":1}")), JSON_MALFORMED);
     cr_expect_eq(parse(TEXT("{\"b\":{\"a\":1,\"a\":2}}")), JSON_MALFORMED);
 }
