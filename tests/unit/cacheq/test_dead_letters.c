@@ -111,3 +111,14 @@ Test(dead_letters, nothing_but_a_nack_follows_a_nack_of_the_same_attempt)
         cr_assert_eq(ack("q", leases[0]), 0, "form %u", form);
     }
 }
+
+Test(dead_letters, the_delay_of_a_push_is_no_part_of_the_age)
+{
+    raise_to(DEFAULT_DEAD_LEVEL);
+    push_job("q", "planned", 2 * LIMIT_QUEUE_DEFAULT_AGE_MS);
+    elapse(2 * LIMIT_QUEUE_DEFAULT_AGE_MS);
+    fail_times("q", 2 * LIMIT_QUEUE_DEFAULT_ATTEMPTS);
+    elapse(LIMIT_QUEUE_DEFAULT_AGE_MS + 1);
+    fail_times("q", 1);
+    cr_assert_eq(length("q~dead"), 1);
+}
