@@ -166,6 +166,7 @@ def test_the_open_parts_come_in_pages_while_others_end(api):
     [
         ("then", "batch/new", {"key": "c"}),
         ("then", "batch/new", {"key": "c", "then": ""}),
+        ("then", "batch/new", {"key": "c", "then": "r" * 476}),
         ("key", "batch/new", {"key": "c" * 481, "then": "r"}),
         *[("seal_after", "batch/new", {"key": "c", "then": "r", "seal_after": wrong})
           for wrong in (0, "5", 31 * 86400)],
