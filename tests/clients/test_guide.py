@@ -273,7 +273,8 @@ def test_a_refused_order_leaves_nothing(shell, api):
     assert shell.run(python(order)) == "1 sold\n2 sold\n3 failed\n"
     assert api.iterate("order:").data == ["order:1", "order:2"]
     assert counter(api, "seats") == 0
-    assert [item["value"] for item in api.pop("invoices", count=3).json["items"]] == ["1", "2"]
+    invoices = api.pop("invoices", count=3, lease=0).json["items"]
+    assert [item["value"] for item in invoices] == ["1", "2"]
     api.publish("orders", "after")
     events = (
         f"for _, event in zip(range(3), db.subscribe('orders', after={before})): print(event.data)"
