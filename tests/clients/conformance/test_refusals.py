@@ -74,8 +74,8 @@ def test_a_revoked_token_fails_fast_with_one_of_two_endpoints_down(connect, prox
 def test_a_call_fails_once_most_endpoints_refuse_it(connect, proxy):
     db = connect(timeout=300)
     db("set", key="k", value="1")
-    for node, answer in enumerate([WRONG_TOKEN, page(404), NO_LEADER]):
-        proxy.always(at(node), reply(answer))
+    for node, reason in enumerate([WRONG_TOKEN, page(404), NO_LEADER]):
+        proxy.always(at(node), reply(reason))
     db.fails("get", "AuthenticationFailed", key="k")
     assert [request.node for request in proxy.seen(has("/get"))] == [0, 1, 2]
 
@@ -152,8 +152,8 @@ def start_tasks(connect, proxy, answers: list[Answer]):
     tasks["consumer"].next().answer()
     proxy.wait_for(lambda request: request.has("/queue/ack") and request.status)
 
-    for node, answer in enumerate(answers):
-        proxy.always(at(node), reply(answer))
+    for node, reason in enumerate(answers):
+        proxy.always(at(node), reply(reason))
     proxy.disconnect()
     # These two are mostly asleep, so they meet the fault with their first call.
     tasks["every"] = db.start("every", name="tick", interval=1)
