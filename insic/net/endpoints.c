@@ -12,6 +12,9 @@
 
 #define ENDPOINTS_API "/db/api/v1"
 #define ENDPOINTS_DEFAULT_PORT ":8443"
+/* Ignoring them would reach the keys of another site. */
+#define ENDPOINTS_FOR_ADAPTERS                                                                     \
+    "has a prefix or a database, which only Python's adapters take; remove it"
 #define ENDPOINTS_SEPARATORS ",; \t\r\n"
 
 static bool endpoints_begins(const char *text, const char *scheme)
@@ -81,14 +84,15 @@ static void endpoints_keep_first(char **setting, const char *encoded)
     curl_free(text);
 }
 
-/* Like a library's plain client, insic has no use for the prefix, which is for adapters. */
 static const char *endpoints_take_query(struct endpoints *endpoints, char *query)
 {
     for (const char *parameter; (parameter = strsep(&query, "&")) != nullptr;) {
         if (strncmp(parameter, "ca=", strlen("ca=")) == 0)
             endpoints_keep_first(&endpoints->ca, parameter + strlen("ca="));
-        else if (parameter[0] && strncmp(parameter, "prefix=", strlen("prefix=")) != 0)
-            return "has a parameter other than ca and prefix";
+        else if (strncmp(parameter, "prefix=", strlen("prefix=")) == 0)
+            return ENDPOINTS_FOR_ADAPTERS;
+        else if (parameter[0])
+            return "has a parameter other than ca";
     }
     return nullptr;
 }
@@ -102,8 +106,10 @@ static const char *endpoints_add_own(struct endpoints *endpoints, char *url)
     const char *host = sign ? sign + 1 : authority;
     if ((sign && authority[0] != ':') || (path && path[strspn(path, "0123456789/")]) ||
         strpbrk(host, ENDPOINTS_SEPARATORS) || (!host[0] && has_tls))
-        return "must have the form insi[s]://[:token@][host[:port]][/number][?ca=file], with a "
-               "URL for each node";
+        return "must have the form insi[s]://[:token@][host[:port]][?ca=file], with a URL for each "
+               "node";
+    if (path && path[strspn(path, "0/")])
+        return ENDPOINTS_FOR_ADAPTERS;
     if (sign) {
         *sign = '\0';
         endpoints_keep_first(&endpoints->token, authority + 1);
