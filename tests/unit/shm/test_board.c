@@ -121,6 +121,16 @@ Test(board, the_longest_leader_s_name_fits)
     board_close(&board);
 }
 
+Test(board, a_raised_epoch_forgets_a_write_that_hung)
+{
+    struct board *board = open_board(true);
+    board_write_log_write(board, 1);
+    cr_assert_gt(board_log_write_ms(board), 0);
+    (void)board_raise_epoch(board);
+    cr_assert_eq(board_log_write_ms(board), 0);
+    board_close(&board);
+}
+
 Test(board, a_raised_epoch_takes_the_lease_and_the_leader_away)
 {
     struct board *board = open_board(true);
