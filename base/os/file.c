@@ -6,6 +6,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -147,6 +148,34 @@ int file_replace(const char *path, struct slice bytes)
 
 /* The kernel grants a write lease only if nobody else has the file open. If somebody opens it
  * meanwhile, the holder gets a signal: SIGURG is ignored, but the usual SIGIO would be fatal. */
+static bool file_copy_data(int from, int to)
+{
+    struct stat info;
+    if (fstat(from, &info) != 0 || ftruncate(to, info.st_size) != 0)
+        return false;
+    for (off_t at = 0; (at = lseek(from, at, SEEK_DATA)) >= 0;) {
+        const off_t end = lseek(from, at, SEEK_HOLE);
+        if (end < 0 || lseek(to, at, SEEK_SET) < 0 ||
+            sendfile(to, from, &at, (size_t)(end - at)) <= 0)
+            return false;
+    }
+    return errno == ENXIO && fsync(to) == 0;
+}
+
+int file_copy(const char *from, const char *to)
+{
+    const int in = open(from, O_RDONLY | O_CLOEXEC);
+    const int out = in < 0 ? -1 : open(to, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    const bool is_copied = out >= 0 && file_copy_data(in, out);
+    const int reason = errno;
+    if (in >= 0)
+        close(in);
+    if (out >= 0)
+        close(out);
+    errno = reason;
+    return is_copied ? 0 : E_IO;
+}
+
 bool file_shrink_unused(const char *path, uint64_t bytes)
 {
     struct stat info;

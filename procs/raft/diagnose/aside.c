@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -17,6 +18,7 @@
 #include "base/log.h"
 #include "base/os/ballast.h"
 #include "base/os/failpoint.h"
+#include "base/os/file.h"
 #include "procs/raft/history/history_folder.h"
 #include "procs/raft/wal/wal_end_record.h"
 
@@ -165,6 +167,36 @@ static int aside_finish_inner(const struct aside *aside, const char *folder, con
     return aside_finish(aside, path_join(path, folder, name));
 }
 
+/* The original goes only when the copy is durable. */
+static int aside_fetch_map(const struct node_paths *paths, enum proc worker)
+{
+    char name[ASIDE_NAME_BYTES], from[PATH_JOIN_BYTES], to[PATH_JOIN_BYTES];
+    const char *folder = path_of_map(paths, worker, false), *map = strrchr(folder, '/') + 1;
+    snprintf(name, sizeof(name), "%s.mdb", map);
+    if (access(path_join(from, folder, name), F_OK) != 0)
+        return errno == ENOENT ? 0 : aside_failed(from);
+    snprintf(name, sizeof(name), "%s.memory", map);
+    if (file_copy(from, path_join(to, paths->data, name)) != 0 ||
+        path_sync_folder(paths->data) != 0)
+        return aside_failed(to);
+    return path_remove_tree(folder) == 0 ? 0 : aside_failed(folder);
+}
+
+/* A node that was killed has left its maps on the tmpfs, and its next start would delete them. If
+ * that folder is locked, it belongs to a running node of another container. */
+static int aside_fetch_maps(const struct node_paths *paths)
+{
+    const int fd = open(paths->shm, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+    if (fd < 0)
+        return errno == ENOENT ? 0 : aside_failed(paths->shm);
+    int error = 0;
+    if (flock(fd, LOCK_EX | LOCK_NB) == 0)
+        for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER && !error; worker++)
+            error = aside_fetch_map(paths, worker);
+    close(fd);
+    return error;
+}
+
 /* ---- the choices ---- */
 
 /* The maps are ahead of the log, and would prove the loss again. */
@@ -194,7 +226,8 @@ static int aside_carry_out(const struct aside *aside, enum choice choice, uint64
     if (choice == CHOICE_ACCEPT_ROOT_PREFIX)
         return aside_take(aside, paths->data, PATH_ROOT_SCOPE);
     CHECK(choice == CHOICE_START_EMPTY);
-    const int error = aside_take_all(aside, paths->data, first);
+    int error = aside_fetch_maps(paths);
+    error = error != 0 ? error : aside_take_all(aside, paths->data, first);
     return error != 0 ? error : aside_visit(aside, paths->data, aside_take);
 }
 
@@ -234,10 +267,13 @@ static bool aside_has_content(const char *path)
 int aside_move_maps(const struct node_paths *paths)
 {
     static const char *const names[] = {"values",         "volatile",         "events",
-                                        "values.damaged", "volatile.damaged", "events.damaged"};
+                                        "values.damaged", "volatile.damaged", "events.damaged",
+                                        "values.memory",  "volatile.memory",  "events.memory"};
     char place[ASIDE_NAME_BYTES], parent[PATH_JOIN_BYTES], path[PATH_JOIN_BYTES];
     char into[PATH_JOIN_BYTES] = "";
     aside_name_place(place, "maps");
+    if (aside_fetch_maps(paths) != 0)
+        return E_IO;
     for (unsigned i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         if (!aside_has_content(path_join(path, paths->data, names[i])))
             continue;

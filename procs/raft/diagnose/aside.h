@@ -23,7 +23,8 @@ enum choice aside_find_unfinished(const struct node_paths *paths);
 int aside_move(const struct node_paths *paths, enum choice choice, uint64_t raft_id,
                struct buf *report);
 
-/* Moves the maps on the disk to a new folder aside/<time>-maps/, and logs that. E_IO, logged. */
+/* Moves the maps to a new folder aside/<time>-maps/, and logs that. One from the tmpfs becomes the
+ * file <map>.memory there. E_IO, logged. */
 int aside_move_maps(const struct node_paths *paths);
 
 #endif

@@ -256,8 +256,8 @@ def lose_log(node):
         shutil.rmtree(Path(node.data, name))
 
 
-def has_value(folder):
-    with Path(folder, "values/values.mdb").open("rb") as file:
+def has_value(folder, name="values/values.mdb"):
+    with Path(folder, name).open("rb") as file:
         return b"newest" in file.read(16 << 20)  # it is huge, and sparse
 
 
@@ -290,6 +290,23 @@ def test_maps_without_any_trace_of_a_log_are_set_aside(stopped):
     stopped.kill()
     assert stopped.start().stop() == 0
     assert maps_aside(stopped) == [folder] and has_value(folder)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("has_record", [False, True])
+def test_the_maps_of_a_killed_node_leave_the_tmpfs_if_its_log_is_lost(stopped, has_record):
+    assert kept(stopped.start()) == ["older", "newest"]
+    stopped.kill()
+    lose_log(stopped)
+    if has_record:
+        assert not starts(stopped)
+        folder = resolve(stopped, "start-empty")
+    else:
+        for record in "log-end", "end-of-log":
+            Path(stopped.data, record).unlink()
+        folder = stopped.start().log.wait_for("maps_set_aside").fields["folder"]
+    assert has_value(folder, "values.memory")
+    assert Path(folder, "values.memory").stat().st_blocks * 512 < 16 << 20
 
 
 @pytest.mark.gate
