@@ -34,7 +34,7 @@ bool file_leads_to(const char *path, int fd);
  * E_IO with errno. */
 [[nodiscard]] int file_link(const char *from, const char *to);
 
-/* Copies a file with its holes, replaces `to` (mode 0600), and syncs it. Returns E_IO with errno. */
+/* Copies a file with its holes, replaces `to` (mode 0600), and syncs it. E_IO with errno. */
 [[nodiscard]] int file_copy(const char *from, const char *to);
 
 /* Cuts this many bytes off a file that is about to be deleted. Returns false and changes nothing if

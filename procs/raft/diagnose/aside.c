@@ -191,7 +191,8 @@ static int aside_fetch_maps(const struct node_paths *paths)
         return errno == ENOENT ? 0 : aside_failed(paths->shm);
     int error = 0;
     if (flock(fd, LOCK_EX | LOCK_NB) == 0)
-        for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER && !error; worker++)
+        for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER && error == 0;
+             worker++)
             error = aside_fetch_map(paths, worker);
     close(fd);
     return error;
