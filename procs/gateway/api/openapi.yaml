@@ -276,7 +276,8 @@ components:
       x-since: 2.0.0
       description: >-
         Up to 16 writes that were given up, as `<path> <name>:<number>` and separated by commas.
-        From this write on, which needs a slot, their delayed copies are refused.
+        From this write on, which needs a slot, their delayed copies are refused. With a final
+        `more`, the request only ends them, and gets 409 SKIPPED.
       schema:
         type: string
         pattern: '^/[a-z/]+ [A-Za-z0-9]{16,64}:[0-9]{1,16}(,.+)?$'

@@ -117,7 +117,8 @@ def ends_of(request):
 SET, CACHE_SET = ("set", {"key": "k", "value": "1"}), ("cache.set", {"key": "k", "value": "1"})
 DELETE, CACHE_DELETE = ("delete", {"key": "k"}), ("cache.delete", {"key": "k"})
 TX_SET = in_tx("set", key="k", value="1")
-TX_CACHE_SET = in_tx("cache_set", key="k", value="1")
+TO_CACHE = {"op": "cache_set", "key": "k", "value": "1"}
+TX_CACHE_SET = in_tx(**TO_CACHE)
 # What is given up, the writes that follow, and how many the last one has to name.
 OVERWRITES = [
     (SET, [DELETE], 1),
@@ -154,12 +155,26 @@ def test_the_calls_of_a_pipeline_end_the_writes_of_their_keys(db, api, proxy):
     assert any(ends_of(call) for one in proxy.pipelines[before:] for call in one.calls)
 
 
-def test_a_write_names_up_to_16_others_until_one_has_succeeded(db, proxy):
-    give_up(db, proxy, [SET] * 20)
+def test_writes_name_the_others_until_one_has_succeeded(db, proxy):
+    give_up(db, proxy, [SET] * 16)
     db.fails("cas", "Conflict", "NotFound", key="k", old="1", value="2")
-    for _ in range(3):
+    for _ in range(2):
         db("delete", key="k")
-    assert [len(ends_of(one)) for one in proxy.seen(is_write)[-4:]] == [16, 16, 4, 0]
+    assert [len(ends_of(one)) for one in proxy.seen(is_write)[-3:]] == [16, 16, 0]
+
+
+@pytest.mark.parametrize(
+    "later",
+    [[DELETE], [DELETE] * 12, [("tx", {"calls": [{"op": "delete", "key": "k"}, TO_CACHE]})]],
+    ids=["alone", "together", "transaction"],
+)
+def test_a_write_ends_more_than_one_request_can_name(db, api, proxy, later):
+    stuck = give_up(db, proxy, [SET] * 40)
+    for call in db.driver.start_burst([(db, *request) for request in later]):
+        call.result()
+    assert {send_copy(api, proxy, one).error_type for one in stuck} == {"KEY_REUSED"}
+    db("delete", key="k")
+    assert not ends_of(proxy.seen(is_write)[-1])
 
 
 def test_a_slot_keeps_the_keys_of_all_its_stuck_writes(db, api, proxy):

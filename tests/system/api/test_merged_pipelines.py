@@ -206,9 +206,15 @@ def test_a_write_that_was_applied_keeps_its_result_and_a_header_works_too(api):
     expect(send(api, "/set", {"key": "n", "value": "1"}, 1), 422, "KEY_REUSED")
 
 
+def test_a_write_with_more_to_end_is_not_made_yet(api):
+    assert ending(api, ADD, f"/set {NAME}:1, more").error_type == "SKIPPED"
+    expect(send(api, "/set", {"key": "n", "value": "1"}, 1), 422, "KEY_REUSED")
+    assert expect(ending(api, ADD, f"/set {NAME}:2"), 200).json["value"] == "1"
+
+
 @pytest.mark.parametrize(
     "ends",
-    ["", f"{NAME}:1", "/set short:1", f"/get {NAME}:1", f"/none {NAME}:1"]
+    ["", "more", f"{NAME}:1", "/set short:1", f"/get {NAME}:1", f"/none {NAME}:1"]
     + [",".join([f"/set {NAME}:1"] * 17)],
 )
 def test_malformed_ends_are_refused(api, ends):

@@ -1,6 +1,7 @@
 // Gives each write a slot, and lets it end the writes that were given up and could undo it.
 // docs/internals/clients.md has these rules, which all libraries share.
 
+import { Skipped } from "./failures.js";
 import type { HttpRequest } from "./stack.js";
 import { now } from "../time.js";
 
@@ -73,11 +74,13 @@ function subjectsOf(path: string, body: string): Subjects {
 
 /** A write's hold on its idempotency key and its slot. */
 export class Claim {
-  headers: Record<string, string>;
+  headers: Record<string, string> = {};
   readonly #slot: Slot;
   readonly #place: string;
-  /** These cannot be applied once it has succeeded. */
-  #stopped: Stuck[];
+  /** These cannot be applied once it has succeeded. Undefined while no attempt can succeed. */
+  #stopped: Stuck[] | undefined;
+  /** If there are too many, the present attempt only ends these. */
+  #ending: Stuck[] | undefined;
 
   constructor(
     private readonly path: string,
@@ -87,38 +90,54 @@ export class Claim {
   ) {
     this.#slot = idle.pop() ?? { name: randomName(), number: 0 };
     this.#place = `${this.#slot.name}:${++this.#slot.number}`;
-    this.headers = { "idempotency-slot": this.#place, ...request.headers };
-    this.#stopped = this.#nameStuck();
+    this.renew();
   }
 
   get #subjects(): Subjects {
     return subjectsOf(this.path, typeof this.request.body === "string" ? this.request.body : "{}");
   }
 
-  /** Returns the writes that it names, and the earlier ones of its slot. */
-  #nameStuck(): Stuck[] {
-    if (this.stuck.size === 0) return [];
-    const [subjects, own, named] = [this.#subjects, [] as Stuck[], [] as Stuck[]];
+  /** Returns the earlier writes of its slot, and the others that could undo it. */
+  #findStuck(): [own: Stuck[], others: Stuck[]] {
+    if (this.stuck.size === 0) return [[], []];
+    const [subjects, own, others] = [this.#subjects, [] as Stuck[], [] as Stuck[]];
     for (const one of this.stuck) {
       const keys = subjects.get(one.kind);
       if (now() > one.since + STUCK_MEMORY) this.stuck.delete(one);
       else if (keys && one.slot === this.#slot) own.push(one);
-      else if (keys && named.length < MOST_ENDS && overlap(keys, one.keys)) named.push(one);
+      else if (keys && overlap(keys, one.keys)) others.push(one);
     }
-    const ends = named.map(({ name }) => name).join();
-    if (ends) this.headers = { ...this.headers, "idempotency-ends": ends };
-    return [...own, ...named];
+    return [own, others];
   }
 
-  /** Lets further attempts end the writes that were given up meanwhile. */
+  /** Lets further attempts end the writes that are stuck now. */
   renew(): void {
-    const stopped = this.#nameStuck(); // A success may be that of any attempt.
-    this.#stopped = this.#stopped.filter((one) => stopped.includes(one));
+    const [own, others] = this.#findStuck();
+    if (others.length > MOST_ENDS) {
+      const at = Math.floor(Math.random() * others.length);
+      this.#ending = [...others.slice(at), ...others.slice(0, at)].slice(0, MOST_ENDS);
+    } else {
+      const stopped = [...own, ...others]; // A success may be that of any attempt.
+      this.#stopped = this.#stopped?.filter((one) => stopped.includes(one)) ?? stopped;
+      this.#ending = undefined;
+    }
+    const names = (this.#ending ?? others).map(({ name }) => name);
+    if (this.#ending) names.push("more");
+    this.headers = { "idempotency-slot": this.#place, ...this.request.headers };
+    if (names.length > 0) this.headers["idempotency-ends"] = names.join();
+  }
+
+  /** Returns whether the attempt with this error has only ended stuck writes. Another may follow. */
+  nameNext(error: unknown): boolean {
+    if (!this.#ending || !(error instanceof Skipped)) return false;
+    for (const one of this.#ending) this.stuck.delete(one);
+    this.renew();
+    return true;
   }
 
   /** Frees the slot after the last attempt. */
   end(outcome: Outcome): void {
-    if (outcome === "succeeded") for (const one of this.#stopped) this.stuck.delete(one);
+    if (outcome === "succeeded") for (const one of this.#stopped ?? []) this.stuck.delete(one);
     if (outcome === "open") for (const [kind, keys] of this.#subjects) this.#addStuck(kind, keys);
     this.idle.push(this.#slot);
   }

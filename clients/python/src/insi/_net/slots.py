@@ -6,6 +6,7 @@ which a signal's handler could find taken: each change is one operation of a lis
 
 import json
 import os
+import random
 import re
 from dataclasses import dataclass
 from typing import Any
@@ -89,7 +90,7 @@ class Slots:
 class Claim:
     """A write's hold on a slot, in which the cluster remembers it instead of under its key."""
 
-    __slots__ = ("_body", "_idle", "_number", "_path", "_slot", "_stopped", "_stuck")
+    __slots__ = ("_body", "_headers", "_idle", "_number", "_path", "_slot", "_stopped", "_stuck")
 
     def __init__(self, slots: Slots, request: Request) -> None:
         """Adds the headers to the request."""
@@ -100,11 +101,12 @@ class Claim:
         except IndexError:
             self._slot, last = os.urandom(16).hex(), 0
         self._number = last + 1
-        request.headers["Idempotency-Slot"] = f"{self._slot}:{self._number}"
-        self._stopped = self._name_stuck(request) if self._stuck else []
+        self._headers = request.headers
+        self._headers["Idempotency-Slot"] = f"{self._slot}:{self._number}"
+        self._stopped = self._name_stuck() if self._stuck else []
 
-    def _name_stuck(self, request: Request) -> list[_Stuck]:
-        """Returns the writes that cannot be applied once this one has succeeded."""
+    def _name_stuck(self) -> list[_Stuck]:
+        """Returns the writes that cannot be applied once this one has succeeded, or was skipped."""
         subjects, own, named = _subjects(self._path, self._body), [], []
         for stuck in self._stuck.copy():
             if now() > stuck.since + _STUCK_SECONDS:
@@ -114,9 +116,24 @@ class Claim:
                     own.append(stuck)
                 elif stuck.concerns(keys):
                     named.append(stuck)
-        if named := named[:_MAX_ENDS]:
-            request.headers["Idempotency-Ends"] = ",".join(stuck.name for stuck in named)
+        more = ""
+        if len(named) > _MAX_ENDS:
+            own, named, more = [], random.SystemRandom().sample(named, _MAX_ENDS), ",more"
+        if named:
+            self._headers["Idempotency-Ends"] = ",".join(stuck.name for stuck in named) + more
         return own + named
+
+    def name_next(self, error: errors.Error) -> bool:
+        """Whether the attempt with this error has only ended stuck writes. Another may follow."""
+        if error.error_type != "SKIPPED" or not self._headers.pop("Idempotency-Ends", None):
+            return False
+        self._forget_stopped()
+        self._stopped = self._name_stuck()
+        return True
+
+    def _forget_stopped(self) -> None:
+        for stuck in self._stopped:
+            self._stuck.pop(stuck, None)
 
     def __enter__(self) -> None:
         pass
@@ -130,8 +147,7 @@ class Claim:
         Only a verdict shows that no copy is stuck, because a proxy may have sent one elsewhere.
         """
         if error is None:
-            for stuck in self._stopped:
-                self._stuck.pop(stuck, None)
+            self._forget_stopped()
         elif not isinstance(error, (*REMEMBERED, errors.KeyReused)):
             for kind, keys in _subjects(self._path, self._body).items():
                 self._add_stuck(kind, keys)
