@@ -2,8 +2,8 @@
 
 The proxy forwards a request or not, forwards it late, and repeats it at other nodes. Whatever it
 has done, the client may get a page of any status, a broken connection, silence, or the refusal that
-another node has given to a copy. A node may refuse single calls of a pipeline, and a clone of the
-client may take their slots."""
+another node has given to a copy. An endpoint may go down, and refuse connections for a time. A node
+may refuse single calls of a pipeline, and a clone of the client may take their slots."""
 
 import asyncio
 import collections
@@ -42,6 +42,7 @@ DELIVERIES = [
 # What the client gets, with weights. With the last three, that is the answer of a node.
 RESPONSES = {"page": 20, "refusal": 8, "broken": 3, "silence": 1, "own": 2, "slow": 2}
 OF_CALLS = {"refused calls": 4, "clone": 2}
+OF_ENDPOINTS = {"down": 4}
 # What a clone writes. Its transaction reaches all workers.
 CLONE = {
     "/append": {"key": "clone", "value": ""},
@@ -101,10 +102,10 @@ class Meddler:
 
     def __init__(self, proxy, dice, spares_singles):
         self.proxy, self.spares_singles = proxy, spares_singles
-        kinds = RESPONSES if spares_singles else RESPONSES | OF_CALLS
+        kinds = RESPONSES if spares_singles else RESPONSES | OF_CALLS | OF_ENDPOINTS
         self.fates = collections.deque(draw_fates(dice, kinds))
         # After those fates, each endpoint may fail in one way for a time. Often they fail alike.
-        kinds = RESPONSES | {"silence": 0} if spares_singles else RESPONSES
+        kinds = RESPONSES | {"silence": 0} if spares_singles else RESPONSES | OF_ENDPOINTS
         ways = [draw_response(dice, kinds) for _ in range(dice.choice([1, 1, 2]))]
         ailing = dice.choice([(), (), (0,), (0, 1), (0, 1, 2)])
         self.weather = {node: dice.choice(ways) for node in ailing}
@@ -115,6 +116,8 @@ class Meddler:
         self.count = 0  # of the requests so far
         self.held = []  # for each late copy: the count at which it leaves, and the request
         self.copies = []  # tasks, which outlast the connections of their clients
+        self.down = set()  # the endpoints that refuse connections
+        self.went_down_at = -math.inf
         self.answers = {}  # what the client was sent, by the id of a request or call
 
     def begin(self):
@@ -143,7 +146,15 @@ class Meddler:
                 self.deliver(request, hops=2)
         self.held = [pair for pair in self.held if pair[0] > count]
 
+    async def stay_down(self, node):
+        async with self.proxy.refusing(node):
+            self.went_down_at = time.monotonic()
+            await asyncio.sleep(self.dice.uniform(0, 1))
+        self.down.remove(node)
+
     def next_fate(self, request):
+        if request.node in self.down:  # through an older connection
+            return Fate("broken", None)
         if self.spares_singles and not request.calls:
             return None
         if self.fates:
@@ -174,6 +185,9 @@ class Meddler:
         self.met.update([fate.kind, *(fate.deliveries or ["swallowed"])])
         if request.calls:
             self.met["ordered pipeline" if request.is_ordered else "pipeline"] += 1
+        if fate.kind == "down":
+            self.down.add(request.node)
+            self.copies.append(asyncio.create_task(self.stay_down(request.node)))
         if fate.kind == "clone":  # before any copy, or even a single call could be made twice
             await asyncio.gather(*map(self.write_as_clone, request.calls or [request]))
         self.held += [(self.count + fate.lateness, request)] * fate.deliveries.count("late")

@@ -35,9 +35,9 @@ ROUNDS = 48  # at least
 AT_A_TIME = 12  # rounds mostly wait for a backoff
 LEASE = 2  # a job whose nack is lost returns only after it
 # A run continues until it has met each of these a few times.
-WANTED = {"swallowed", "late", "repeated", "success behind a page", "success behind a refusal"}
+WANTED = {"swallowed", "late", "repeated", "down"}
+WANTED |= {"success behind a page", "success behind a refusal"}
 WANTED_OF_LIBRARIES = {"pipeline", "weather", "clone", "refused calls", "written again"}
-MOST_ENDS = 16
 KEEPS_ORDER = ("asyncio", "js")
 # Two of these run at a time. Ten would leave two cores no time to renew a lease.
 MORE_DRAWS = [
@@ -50,6 +50,7 @@ MORE_DRAWS = [
 class Write:
     call: Call
     marks: list
+    began: float
     follows: list = ()  # the writes that had failed when it began
     is_hasty: bool = False  # its caller may have left
     was_stopped: bool = False
@@ -139,8 +140,9 @@ class Round:
     def start(self, writes):
         requests, marks = zip(*writes, strict=True)
         failed = [one for one in self.writes if one.call.ended.is_set() and one.error]
+        began = time.monotonic()
         pairs = zip(self.driver.start_burst(requests), marks, strict=True)
-        started = [Write(call, own, failed, self.is_hasty) for call, own in pairs]
+        started = [Write(call, own, began, failed, self.is_hasty) for call, own in pairs]
         self.writes += started
         return started
 
@@ -157,9 +159,10 @@ class Round:
             ask.answer(value=f"{ask.value or ''}{mark} ")
 
         self.meddler.begin()
+        began = time.monotonic()
         for mark in self.new_marks(3):
             call = self.db.start("update", lambda ask, own=mark: change(ask, own), key=self.name)
-            self.writes.append(Write(call, [mark]))
+            self.writes.append(Write(call, [mark], began))
 
     def concurrent(self):
         ops = self.draw_ops()
@@ -266,8 +269,7 @@ class Round:
     def overtaken(self):
         """Each write that was given up, with a later one that has succeeded."""
         for later in self.writes if self.driver.name != INSIC else ():
-            names = [one.headers.get("idempotency-ends", "") for one in self.attempts_of(later)]
-            if not later.error and all(one.count(" ") < MOST_ENDS for one in names):
+            if not later.error:
                 yield from ((earlier, later) for earlier in later.follows)
 
     def judge(self, api, events):
@@ -311,7 +313,8 @@ class Round:
         if self.meddler.spares_singles and not is_full:
             return "has failed because of a pipeline"
         if error.is_a("OutcomeUnknown"):
-            is_right = None in answers or any(map(leaves_doubt, answers))
+            may_be_reset = write.began < self.meddler.went_down_at  # unseen by the proxy
+            is_right = may_be_reset or None in answers or any(map(leaves_doubt, answers))
             return None if is_right else "is needlessly unknown"
         # A real node gives these to each copy or to none.
         if is_applied and None in answers and not error.is_a("BadRequest", "PayloadTooLarge"):
