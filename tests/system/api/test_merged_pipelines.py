@@ -206,6 +206,12 @@ def test_a_write_that_was_applied_keeps_its_result_and_a_header_works_too(api):
     expect(send(api, "/set", {"key": "n", "value": "1"}, 1), 422, "KEY_REUSED")
 
 
+def test_a_later_write_of_the_named_slot_keeps_its_result(api):
+    later = send(api, "/bump", BUMP, 2)
+    expect(ending(api, sets("k")[0], f"/bump {NAME}:1"), 200)
+    assert send(api, "/bump", BUMP, 2).json == later.json
+
+
 def test_a_write_with_more_to_end_is_not_made_yet(api):
     assert ending(api, ADD, f"/set {NAME}:1, more").error_type == "SKIPPED"
     expect(send(api, "/set", {"key": "n", "value": "1"}, 1), 422, "KEY_REUSED")
