@@ -19,13 +19,16 @@ export function onAbortSeen(signal: AbortSignal, note: () => void): void {
   });
 }
 
-/** Returns a function that tells whether the signal has a listener that was added from now on. */
+/** The `fetch` of Node.js listens until its request is collected, which may be long after its end. */
+const isFetchCalling = () => new Error().stack?.includes("undici") ?? false;
+
+/** Returns a function that tells whether the program has a listener that it added from now on. */
 export function watchListeners(signal: AbortSignal): () => boolean {
   const listeners = new Set<unknown>();
   const add = signal.addEventListener.bind(signal);
   const remove = signal.removeEventListener.bind(signal);
   function addEventListener(...args: Parameters<typeof add>): void {
-    listeners.add(args[1]);
+    if (!isFetchCalling()) listeners.add(args[1]);
     add(...args);
   }
   function removeEventListener(...args: Parameters<typeof remove>): void {

@@ -715,8 +715,11 @@ test("only a listener that has heard the loss of a lock spares its release the e
 
   const left = await take(3);
   await db.get("k", { signal: left.lost });
+  const request = new Request(await serve((_, response) => response.end()), { signal: left.lost });
+  await (await fetch(request)).text();
   await once(AbortSignal.any([left.lost]), "abort"); // This adds no listener.
   await expect(left.release()).rejects.toThrow(LockLost);
+  expect(request.signal.aborted).toBe(true);
 });
 
 describe("blobs", () => {
