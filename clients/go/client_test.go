@@ -427,6 +427,17 @@ func TestFailingSourceStoresNoBlob(t *testing.T) {
 	wantErr(t, err, insi.ErrNotFound)
 }
 
+func TestBufferThatWasCopiedIsAtItsEnd(t *testing.T) {
+	t.Parallel()
+	ctx, blobs := t.Context(), connect(t).Blobs()
+	buffer := bytes.NewBuffer(make([]byte, 0, 512))
+	must(blobs.Put(ctx, "empty", buffer, insi.PutOptions{}))
+	buffer.WriteString("\x00report")
+	must(io.Copy(sha256.New(), buffer))
+	_, err := blobs.Put(ctx, "b", buffer, insi.PutOptions{})
+	wantErr(t, err, insi.ErrBadRequest)
+}
+
 func TestRawReadsGiveTheSameEntriesThroughOldNodesAndProxies(t *testing.T) {
 	t.Parallel()
 	for _, dropped := range []string{"nothing", "raw", "Insi-Index", "Insi-TTL", "Content-Type"} {
