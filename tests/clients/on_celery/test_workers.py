@@ -340,6 +340,23 @@ def test_a_revocation_outlasts_the_workers_and_spares_a_later_task(db, make_app,
     assert (db.get("notes").text, distant.state) == ("third ", "REVOKED")
 
 
+def test_a_retry_is_revoked_only_by_what_came_during_its_run(db, make_app, tmp_path):
+    os.mkfifo(fifo := tmp_path / "fifo")
+    app = make_app()
+    app.control.revoke("reused")
+    app.start_worker().wait_for("ready")
+    reused = retry_when_told.apply_async([str(fifo)], task_id="reused")
+    fifo.write_text("")
+    assert reused.get(PATIENCE) == 1
+
+    result = retry_when_told.delay(str(fifo))
+    wait(lambda: result.state == "WAITING", "the task runs")
+    app.control.revoke(result.id, destination=["nobody"])  # as if all workers had forgotten it
+    fifo.write_text("")
+    with pytest.raises(TaskRevokedError):
+        result.get(PATIENCE)
+
+
 def test_priorities_routes_retries_and_times(db, make_app):
     app = make_app(task_routes={"note": "notes"}, worker_prefetch_multiplier=1)
     notes = [note.apply_async([priority], priority=priority) for priority in (9, 3, None, 6)]

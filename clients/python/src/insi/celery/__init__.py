@@ -16,6 +16,7 @@ from ._backend import Backend
 from ._early_ack import note_app, wrap_pool
 from ._order import check_acks_late
 from ._retries import StillFull
+from ._revocations import note_start
 from ._transport import Transport
 
 __all__ = ["Backend", "Loader", "StillFull", "Transport"]
@@ -25,6 +26,7 @@ BACKEND_ALIASES.update(dict.fromkeys(SCHEMES, f"{__name__}:Backend"))
 signals.worker_init.connect(note_app)
 signals.task_received.connect(wrap_pool)
 signals.task_received.connect(check_acks_late)
+signals.task_prerun.connect(note_start)
 
 
 class Loader(AppLoader):

@@ -2,7 +2,8 @@
 
 Each `revoke` gives the task's id a *mark* in the cache, with a random value. A task with an ETA
 carries the mark that its id had when it was sent. If the mark has changed since, the task is
-revoked. So no clocks are compared, and a later task may use the same id.
+revoked. So no clocks are compared, and a later task may use the same id. A retry does not carry a
+mark that came during the run that sends it. To show its age, a mark begins with its first TTL.
 """
 
 import contextlib
@@ -11,13 +12,15 @@ import secrets
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
+import celery
 from kombu.utils.functional import maybe_list
 
 from .. import _client
 from .._adapters.common import Cluster, in_parts
+from .._net.runtime import now
 from .._net.session import Session
 from .._net.threads import run
-from .._values import LONGEST_DELAY, Json
+from .._values import LONGEST_DELAY, Entry, Json
 
 _MARK_SECONDS = LONGEST_DELAY + 86400  # within this time, each waiting task reaches a worker
 
@@ -25,6 +28,20 @@ _MARK_SECONDS = LONGEST_DELAY + 86400  # within this time, each waiting task rea
 def has_eta(message: Json) -> bool:
     headers = message.get("headers")
     return isinstance(headers, dict) and all(map(headers.get, ("task", "id", "eta")))
+
+
+def note_start(task: Any, **rest: Any) -> None:
+    """Receives the signal `task_prerun`."""
+    task.request.insi_began = now()
+
+
+def _is_of_this_run(mark: Entry, id: str) -> bool:
+    """Whether the running task has this id, and began before the mark was set."""
+    task = celery.current_task
+    if not task or task.request.id != id or (began := task.request.get("insi_began")) is None:
+        return False
+    age = float(mark.text.partition("/")[0]) - (mark.ttl or 0)
+    return age <= now() - float(began)
 
 
 class Revocations:
@@ -35,9 +52,10 @@ class Revocations:
         """Marks the tasks that a control command revokes. That helps to drain a full cache."""
 
         def write(ids: Sequence[str], ttl: float) -> list[Any]:
-            tx, mark = self._cluster.db.tx(), {"value": secrets.token_hex(6), "follow_up": True}
+            mark = {"value": f"{ttl}/{secrets.token_hex(6)}", "ttl": ttl, "follow_up": True}
+            tx = self._cluster.db.tx()
             for id in ids:
-                tx.call("/cache/set", mark | {"key": self._key_of(id), "ttl": ttl})
+                tx.call("/cache/set", mark | {"key": self._key_of(id)})
             return tx.commit().results
 
         if command.get("method") in ("revoke", "terminate"):
@@ -46,20 +64,21 @@ class Revocations:
                 lambda ids: self._cluster.with_ttl(_MARK_SECONDS, functools.partial(write, ids)),
             )
 
-    def _marks(self, session: Session, tasks: Sequence[Json]) -> list[str | None]:
+    def _marks(self, session: Session, tasks: Sequence[Json]) -> list[Entry | None]:
         keys = [self._key_of(str(task["headers"]["id"])) for task in tasks]
-        entries = in_parts(keys, lambda part: run(_client.Client(session).cache.get_many(part)))
-        return [entry.text if entry else None for entry in entries]
+        return in_parts(keys, lambda part: run(_client.Client(session).cache.get_many(part)))
 
     def stamp(self, task: Json) -> Json:
         """The message to send for a task with an ETA."""
         (mark,) = self._marks(self._cluster.db._inner._session, [task])
-        return task | {"revocation": mark} if mark else task
+        if not mark or _is_of_this_run(mark, task["headers"]["id"]):
+            return task
+        return task | {"revocation": mark.text}
 
     def flag(self, session: Session, tasks: Sequence[Json]) -> None:
         """Sets `is_revoked` in each of these received tasks with an ETA."""
         for task, mark in zip(tasks, self._marks(session, tasks), strict=True):
-            task["is_revoked"] = mark not in (None, task.get("revocation"))
+            task["is_revoked"] = mark is not None and mark.text != task.get("revocation")
 
 
 @contextlib.contextmanager
