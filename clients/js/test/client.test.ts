@@ -142,6 +142,8 @@ describe("arguments", () => {
       await expect(rejected(), String(rejected)).rejects.toThrow(refusal);
     }
     expect(() => call(tx, "purge", queue, ["an id"])).toThrow("no further argument");
+    expect(() => call(db, "list", undefined)).toThrow("needs prefix");
+    expect(() => call(db.blobs, "list", null)).toThrow("needs prefix");
     expect(() => call(db, "watch", "k", vi.fn())).toThrow("an object of options");
     expect(fetch).not.toHaveBeenCalled();
   });
@@ -194,7 +196,7 @@ describe("arguments", () => {
     await db.set("a/null", "1", none);
     const list = db.list("a/null", { start: none, end: none, limit: none, reverse: none });
     expect((await list.next()).value?.key).toBe("a/null");
-    expect((await db.list(none, none).next()).done).toBe(false);
+    expect((await db.list("", none).next()).done).toBe(false);
     await db.blobs.put("nulls", "x", { cacheControl: none, sha256: none });
     const blob = await db.blobs.get("nulls", { offset: none, length: none });
     expect(await new Response(blob?.body).text()).toBe("x");

@@ -55,6 +55,8 @@ def test_a_mirror_is_a_mapping(db):
         (lambda db: db.tx().move("q", None, ["id"]), "to must"),
         (lambda db: db.queue("q").move("other", None), "ids"),
         (lambda db: db.queue("q").retry(None), "ids"),
+        (lambda db: next(db.list(None)), "prefix"),
+        (lambda db: next(db.blobs.list(None)), "prefix"),
         (lambda db: db.publish("t", {7: "ada"}), "keys"),
     ],
 )

@@ -251,7 +251,7 @@ function keyOperations(prefix, keysOf) {
     cas: (keys, a) => keys.cas(a.key, valueIn(a.old), valueIn(a.value), { ttl: a.ttl }),
     delete: (keys, a) => keys.delete(a.key, writeOptions(a)),
     get_many: async (keys, a) => (await keys.getMany(a.keys, pick(a, "stale"))).map(entryOut),
-    list: (keys, { prefix, ...options }) => collect(keys.list(prefix, options), entryOut),
+    list: (keys, { prefix = "", ...options }) => collect(keys.list(prefix, options), entryOut),
     delete_prefix: (keys, a) => keys.deletePrefix(a.prefix, { all: a.all }),
   };
   return Object.fromEntries(
@@ -352,7 +352,7 @@ const OPERATIONS = {
   "queue.pause": (queue) => queue.pause(),
   "queue.pause_for": (queue, a) => queue.pauseFor(a.duration),
   "queue.resume": (queue) => queue.resume(),
-  queues: (db, a) => collect(db.queues(a.prefix), recordOut),
+  queues: (db, a) => collect(db.queues(a.prefix ?? ""), recordOut),
   "queue.delete": (queue) => queue.delete(),
   "queue.work": (queue, a, id) =>
     queue.work(
@@ -369,7 +369,7 @@ const OPERATIONS = {
       },
     ),
   batch: (db, a, id) => keep(id, db.batch(a.name)),
-  batches: (db, a) => collect(db.batches(a.prefix), progressOut),
+  batches: (db, a) => collect(db.batches(a.prefix ?? ""), progressOut),
   "batch.begin": (batch, a) => batch.begin(beginOptions(a)),
   "batch.push": (batch, a) => batch.push(objects.get(a.queue), valueIn(a.value), pushOptions(a)),
   "batch.push_many": (batch, a) =>
@@ -397,7 +397,7 @@ const OPERATIONS = {
     const lock = await db.lock(key, { ...options, signal: signalOf(id) });
     return keep(id, lock, { fence: lock.fence });
   },
-  locks: (db, a) => collect(db.locks(a.prefix), recordOut),
+  locks: (db, a) => collect(db.locks(a.prefix ?? ""), recordOut),
   "lock.lost": (lock) => lock.lost.aborted,
   "lock.release": (lock) => lock.release(),
 
@@ -457,7 +457,7 @@ const OPERATIONS = {
   },
   "blobs.stat": async (db, a) => recordOut(await db.blobs.stat(a.key)),
   "blobs.delete": (db, a) => db.blobs.delete(a.key, given({ ifIndex: a.if_index })),
-  "blobs.list": (db, a) => collect(db.blobs.list(a.prefix), recordOut),
+  "blobs.list": (db, a) => collect(db.blobs.list(a.prefix ?? ""), recordOut),
   "blobs.url": (db, a) => db.blobs.url(a.key, a.token),
 
   "admin.create_key": (db, { name, ...options }) => db.admin.createKey(name, options),
