@@ -43,7 +43,14 @@ static int blob_measure(struct http_upload *upload)
         errno = EISDIR;
         return print_file_error("read", upload->name);
     }
-    if (S_ISREG(status.st_mode) && status.st_blocks > 0 && lseek(upload->fd, 0, SEEK_CUR) == 0)
+    if (!S_ISREG(status.st_mode) || status.st_blocks == 0)
+        return 0;
+    off_t position = lseek(upload->fd, 0, SEEK_CUR);
+    if (position > 0 && position >= status.st_size) {
+        print_error("Error", "%s is at its end; open it again", upload->name);
+        return E_IO;
+    }
+    if (position == 0)
         upload->length = status.st_size;
     return 0;
 }

@@ -45,6 +45,15 @@ def test_pipes_and_json(insic, flags, blob, size):
     assert json.loads(insic(*flags, "-o", "json", "blob", "get", "k", "f").out) == {"bytes": size}
 
 
+def test_a_file_on_stdin_is_refused_at_its_end(blob, tmp_path):
+    with open(tmp_path / "in", "rb", buffering=0) as file:
+        file.seek(-4, os.SEEK_END)
+        runs = [blob("put", "k", "-", preexec_fn=lambda: os.dup2(file.fileno(), 0)) for _ in "12"]
+    assert [run.status for run in runs] == [0, 1]
+    assert "open it again" in runs[1].error
+    assert blob("get", "k").out == CONTENT[-4:]
+
+
 def test_a_pipe_is_read_before_a_node_has_to_wait_for_it(insic):
     with three(insic, [NO_LEADER], [Answer()], []) as servers:
         assert insic("--root", "blob", "put", "k", "-", stdin=CONTENT).text == "OK\n"
