@@ -155,6 +155,43 @@ func TestLoopThatRetriesASleepDoesNotHoldItsJob(t *testing.T) {
 	want(t, must(db.Queue("q").Length(t.Context())).Delayed, 1)
 }
 
+func TestEndlessLoopThatIgnoresItsSuspensionMakesADeadLetterAndEnds(t *testing.T) {
+	t.Parallel()
+	db := connect(t, insi.WithLogger(slog.New(slog.DiscardHandler)))
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	queue := db.Queue("q", insi.WithDead("dead"))
+	must(queue.Push(ctx, nil))
+	wantErr(t, queue.Work(ctx, 1, func(ctx context.Context, job *insi.Job) error {
+		for turn := range 100_000 {
+			_ = job.Sleep(ctx, fmt.Sprint("nap ", turn), time.Hour)
+			stop()
+		}
+		t.Error("the loop would hold its job for ever")
+		return nil
+	}))
+	want(t, must(db.Queue("dead").Length(t.Context())).Ready, 1)
+}
+
+func TestErrorBesideACancelFailsTheAttempt(t *testing.T) {
+	t.Parallel()
+	db := connect(t, insi.WithLogger(slog.New(slog.DiscardHandler)))
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	queue := db.Queue("q")
+	must(queue.Push(ctx, nil))
+	wantErr(t, queue.Work(ctx, 1, func(ctx context.Context, job *insi.Job) error {
+		err := job.Sleep(ctx, "nap", time.Hour)
+		if errors.Is(err, insi.ErrSuspended) {
+			must(queue.Cancel(t.Context(), job.ID))
+			return err
+		}
+		stop()
+		return fmt.Errorf("trip: %w", errors.Join(err, errDown)) // as a deferred cleanup does
+	}))
+	wantText(t, failure(t, db), "down")
+}
+
 func TestStepThatIgnoresTheRefusalOfAnInnerOneIsNotRecorded(t *testing.T) {
 	t.Parallel()
 	db, job := popNew(t)

@@ -87,6 +87,28 @@ test.for(["returns", "acknowledges"])(
   },
 );
 
+test.for([
+  ["sleep", "ignored Suspended", 1],
+  ["step", "step 'poll 0' has failed", 0],
+] as const)("an endless loop that catches each error of a %s ends", async ([call, text, dead]) => {
+  const { db, queue } = await pushed();
+  const [stop, errors] = [new AbortController(), [] as string[]];
+  async function poll(job: Job): Promise<void> {
+    for (let turn = 0; turn < 100_000; turn++) {
+      const name = `poll ${turn}`;
+      await (call === "sleep" ? job.sleep(name, 600) : job.step(name, decline)).catch(String);
+    }
+    errors.push("the loop would block the process for ever");
+  }
+  function onError(error: unknown): void {
+    errors.push(String(error));
+    stop.abort();
+  }
+  await queue.work(poll, { signal: stop.signal, onError });
+  expect(errors).toEqual([expect.stringContaining(text)]);
+  expect((await db.queue(`${queue.name}.dead`).length()).ready).toBe(dead);
+});
+
 test("a Suspended that the handler has made itself fails the attempt", async () => {
   const { item } = await workOnce(async (job) => {
     await job.step("first", () => 1);

@@ -324,17 +324,27 @@ def test_a_conflict_of_a_step_s_own_call_fails_it_also_in_a_repeated_commit(db, 
     assert not steps_of(wait_dead(api, job))
 
 
-@pytest.mark.parametrize("end", ["stop", pytest.param("timeout", marks=pytest.mark.long)])
-@pytest.mark.extra
-def test_a_stop_or_the_timeout_ends_the_wait_for_space(db, api, proxy, end):
+@pytest.mark.parametrize("cause", ["space", pytest.param("outage", marks=pytest.mark.long)])
+def test_a_stop_that_ends_the_wait_of_a_commit_is_no_error_for_the_handler(db, api, proxy, cause):
+    """It would undo its steps, and the next attempt would continue after them."""
     jobs, job = begin(db)
-    proxy.always(has("/queue/step"), FULL)
-    player = Player(jobs, **{"timeout": 4} if end == "timeout" else {})
+    proxy.always(has("/queue/step"), FULL if cause == "space" else reply(NO_LEADER))
+    player = Player(jobs)
     run = player.next()
     run.begin("a")[0].answer()
     proxy.wait_for(has("/queue/step"), 2)
-    if end == "stop":
-        player.work.start("stop")
+    player.work.start("stop")
+    run.ends_at_stop(player.work)
+    assert not steps_of(letter := wait_dead(api, job)) and "In step 'a'" in letter["error"]
+
+
+@pytest.mark.long
+@pytest.mark.extra
+def test_the_timeout_ends_the_wait_for_space(db, api, proxy):
+    jobs, job = begin(db)
+    proxy.always(has("/queue/step"), FULL)
+    run = Player(jobs, timeout=4).next()
+    run.begin("a")[0].answer()
     run.error()
     run.end()
     assert not steps_of(wait_dead(api, job))

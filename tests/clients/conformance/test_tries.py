@@ -424,9 +424,7 @@ def test_nothing_is_undone_if_a_stop_ends_the_wait_for_space(db, api, proxy):
     run.start(step("undo"))
     proxy.wait_for(has("/queue/step"), 2)
     player.work.start("stop")
-    assert run.outcome().error
-    run.end()
-    player.work.result()
+    run.ends_at_stop(player.work)
     assert not steps_of(item := find(api, job)) and item["state"] == "ready"
 
 

@@ -143,6 +143,10 @@ export class Attempt {
     this.lease.lose(error);
   }
 
+  get hasExpired(): boolean {
+    return this.#timeoutError !== undefined;
+  }
+
   /** Makes the worker continue without the handler, as if its process had ended. */
   leave(): void {
     this.#isLeft = true;
