@@ -194,6 +194,7 @@ async def test_the_block_of_a_lost_lock_raises_unless_it_has_its_own_exception(d
                     raise KeyError
 
 
+@with_client
 async def test_a_blob_passes_through_little_memory(db):
     chunk, count, received = os.urandom(1 << 18), 128, 0
 
