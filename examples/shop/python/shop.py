@@ -50,11 +50,13 @@ def serve() -> None:
             job.tx.set(f"invoice:{number}", str(total)).add("revenue", total)  # exactly once
 
     def report(job: insi.Job) -> None:
-        print(f"revenue: {db.counter('revenue').get()}", flush=True)
+        name = job.data["counter"]
+        print(f"{name}: {db.counter(name).get()}", flush=True)
 
     invoices.create()
     print("open", flush=True)
-    reports.schedule("report", "* * * * *", "revenue")  # one job a minute, however many shops serve
+    # One job a minute, however many shops serve.
+    reports.schedule("report", "* * * * *", {"counter": "revenue"})
     reports.worker(report)
     invoices.work(bill, concurrency=8)  # until SIGINT or SIGTERM
 

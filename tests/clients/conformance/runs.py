@@ -8,6 +8,7 @@ from harness.wait import Timeout, until
 from .driver import PATIENCE
 
 PARKING = {"js", "go"}  # their calls never return once a stop has refused a step
+STEP_FAILURES = "StepFailed", "STEP_FAILED", "ChildFailed", "CHILD_FAILED", "ChildError"
 
 
 def step(name, tries=None):
@@ -22,6 +23,16 @@ def wait(name, timeout=600):
     return {"op": "wait", "name": name, "timeout": timeout}
 
 
+def call(name, queue, data, **options):
+    return {"op": "call", "name": name, "queue": queue, "data": data} | options
+
+
+def call_many(name, queue, keys, **options):
+    """Each child's value is its key."""
+    children = {key: {"queue": queue, "data": key} for key in keys}
+    return {"op": "call_many", "name": name, "children": children} | options
+
+
 def branch(*actions):
     return {"op": "branch", "do": actions}
 
@@ -31,7 +42,7 @@ def is_suspension(ask):
 
 
 def is_step_failure(ask):
-    return bool(ask.error) and ask.error["type"] in ("StepFailed", "STEP_FAILED")
+    return bool(ask.error) and ask.error["type"] in STEP_FAILURES
 
 
 def is_cancel(ask):

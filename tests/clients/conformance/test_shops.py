@@ -94,7 +94,7 @@ def test_a_shop_sells_bills_and_reports(start, api, proxy, shop):
     set_price(api, proxy, "7")
     assert outcome(start(shop, "order", 10, 3)) == (0, "order 10 accepted")
     wait_revenue(api, 41)
-    expect(api.post("/queue/push", {"key": "reports", "value": "revenue"}), 200)
+    expect(api.post("/queue/push", {"key": "reports", "value": '{"counter":"revenue"}'}), 200)
     wait_line(serving, "revenue: 41")
     stop(serving, signal.SIGTERM)
     assert serving.wait(PATIENCE) == 0

@@ -4,6 +4,7 @@ No finished step may run again, each step's transaction must commit once, and al
 get the same results, signals and timeouts. A saga must end fully done or fully undone, and must not
 be undone before a step has used up its tries, or a cancel has come. Each message must be read
 exactly once and in order, whatever restarts and ends its job, unless a cancel has dropped it.
+Each child must be pushed once, and its parent must get its result or its error.
 """
 
 import collections
@@ -25,7 +26,7 @@ from harness.wait import until
 from . import reading
 from .driver import NAMES, Failed
 from .proxy import drop_answer, is_write
-from .runs import branch, is_cancel, is_step_failure, sleep, step, wait
+from .runs import branch, call_many, is_cancel, is_step_failure, sleep, step, wait
 from .test_stalls import ON_A_LOOP
 
 JOBS = 12  # for each fault
@@ -245,6 +246,54 @@ class Entity:
         return self.sent - len([commit for commit in commits if commit])
 
 
+class Relative:
+    """A parent, a child, or both. All are jobs of the same queue, whose values are their keys."""
+
+    is_saga = False
+
+    def __init__(self, key, chance, depth=0):
+        self.key, self.finished = key, set()
+        self.is_doomed = depth > 0 and chance.random() < 0.2
+        self.pause = chance.choice([0, 0, 0.2])
+        self.calls = [
+            [Relative(f"{key}/{place}{one}", chance, depth + 1) for one in "abc"[:count]]
+            for place, count in enumerate(chance.choices(range(4), k=chance.randint(0, 2 - depth)))
+        ]
+
+    def family(self):
+        return [self, *(one for child in itertools.chain(*self.calls) for one in child.family())]
+
+    def run(self):
+        yield [step("begin")]
+        self.finished.add("begin")
+        for place, children in enumerate(self.calls):
+            try:
+                (results,) = yield [call_many(str(place), None, [it.key for it in children])]
+                errors = {}
+            except StepFailed as failure:
+                results, errors = failure.args[0]["results"] or {}, failure.args[0]["errors"]
+            doomed = {it.key: "dead: doomed" for it in children if it.is_doomed}
+            others = {it.key: [it.key] for it in children if not it.is_doomed}
+            assert (results, errors) == (others, doomed), f"{self.key}: {results}, {errors}"
+        yield [sleep("rest", self.pause)]
+        if self.is_doomed:
+            return {"dead": "doomed"}
+        return {"result": [self.key], "calls": [{"op": "append", "key": self.key, "value": "end"}]}
+
+    def ended_steps(self):
+        return self.finished.copy()
+
+    def begin_step(self, name, running):
+        pass
+
+    def draw_error(self, name, chance):
+        return {"fail": "a hiccup"} if chance.random() < FAILING else {}
+
+    def judge(self, stored):
+        commits = "begin:[0-9]+ " + ("" if self.is_doomed else "end")
+        assert re.fullmatch(commits, stored.get(self.key, "")), (self.key, stored.get(self.key))
+
+
 class Worker:
     """A process of one library. The thread that reads its output plays its handlers."""
 
@@ -256,7 +305,8 @@ class Worker:
         db = storm.connect(name, is_own=True)
         self.process = db.driver.process
         options = {"concurrency": 6, "retry_delay": 0, "blind": True}
-        self.work = storm.open_queue(db).start("queue.work", handler=self.receive, **options)
+        self.queue = storm.open_queue(db)
+        self.work = self.queue.start("queue.work", handler=self.receive, **options)
 
     def receive(self, ask):
         try:
@@ -278,12 +328,14 @@ class Worker:
             run = (job := self.storm.by_key[key]).run(*round)
         error = ask.error and (Cancelled if is_cancel(ask) else StepFailed)
         try:
-            actions = run.throw(error) if error else run.send(ask.results)
+            actions = run.throw(error(ask.error)) if error else run.send(ask.results)
         except StopIteration as end:
             self.storm.restarts += "restart" in end.value
             ask.answer(**end.value)
         else:
             self.runs[ask.run or ask.number] = job, run, job.ended_steps()
+            for child in actions[0].get("children", {}).values():
+                child["queue"] = self.queue
             ask.answer(do=actions, settle=self.settles(job, actions))
 
     def settles(self, job, actions):
@@ -318,7 +370,7 @@ class Storm:
         self.cluster, self.connect, self.senders = cluster, connect, senders
         self.plan = random.Random(seeds.draw())  # only the test's thread draws from it
         self.chance, self.numbers = random.Random(seeds.draw()), itertools.count()
-        self.jobs, self.sending, self.findings = [], [], []
+        self.jobs, self.relatives, self.sending, self.findings = [], [], [], []
         self.entities = [Entity(number, self.plan) for number in range(ENTITIES)]
         self.by_key = {entity.key: entity for entity in self.entities}
         self.is_calm, self.restarts = threading.Event(), 0
@@ -344,6 +396,10 @@ class Storm:
         until(check, what, PATIENCE, 0.05)
 
     def push(self, count=JOBS):
+        parent = Relative(f"families/{len(self.relatives)}", self.plan)
+        self.relatives += parent.family()
+        self.by_key |= {relative.key: relative for relative in parent.family()}
+        self.plan.choice(self.queues).start("queue.push", value=parent.key).result(PATIENCE)
         for _ in range(count):
             self.jobs.append(job := Job(len(self.jobs), self.plan))
             queue, seed = self.plan.choice(self.queues), self.plan.random()
@@ -490,14 +546,19 @@ def test_no_step_repeats_no_signal_is_lost_and_no_saga_ends_halfway(
     with client() as api:
         storm.wait_until(lambda: reading.items(api, "jobs") == (0, 0, 0), "all jobs have ended")
         stored = reading.values(api)
-        letters = api.get_path("/queue/items", key="dead", journal="true").json.get("data")
-        assert not letters, f"{letters}"
+        letters = api.all_items("dead", journal="true")
+        doomed = sorted(relative.key for relative in storm.relatives if relative.is_doomed)
+        assert sorted(letter["value"] for letter in letters) == doomed, f"{letters}"
+        storm.wait_until(lambda: not api.get_path("/queue/batch/list").data, "no batch is left")
     senders.shutdown()
     storm.wait_until(lambda: True, "nothing is wrong")
     endings = [job.judge(stored) for job in storm.jobs]
     sagas = collections.Counter(itertools.compress(endings, (job.is_saga for job in storm.jobs)))
     print(f"{len(storm.jobs)} jobs; sagas: {dict(sagas)}")
     print(f"steps: {dict(storm.steps)}; errors: {dict(storm.errors)}")
+    for relative in storm.relatives:
+        relative.judge(stored)
+    print(f"{len(storm.relatives)} parents and children, {len(doomed)} of them dead")
     sent = sum(entity.sent for entity in storm.entities)
     dropped = sum(entity.judge(stored) for entity in storm.entities)
     cancels = collections.Counter(one for it in storm.entities for one in it.cancels.values())
