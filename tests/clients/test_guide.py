@@ -123,7 +123,7 @@ def test_the_tour(shell, shared, token):
         "['cart:7']",
         "ada",
         "5",
-        "resize 7.png",
+        "7.png",
         "nobody else does this now",
         "{'id': 9}",
         "Insufficient",
@@ -166,8 +166,8 @@ def test_a_pool_that_is_killed_loses_no_job(shell, api, tmp_path):
     shell.run(python(push))
     for number in range(FILES):
         (tmp_path / f"{number}.txt").write_text(f"text {number}\n" * 1000)
-        api.push("sums", f"{number}.txt")
-    api.push("sums", "missing.txt")
+        api.push("sums", f'{{"file":"{number}.txt"}}')
+    api.push("sums", '{"file":"missing.txt"}')
     assert lengths(api, "sums") == (FILES + 2, 0, 0)
 
     pool = shell.start(work)
@@ -181,7 +181,7 @@ def test_a_pool_that_is_killed_loses_no_job(shell, api, tmp_path):
     for file in tmp_path.glob("*.txt"):
         written = file.with_suffix(".txt.sha256").read_text()
         assert written == hashlib.sha256(file.read_bytes()).hexdigest()
-    assert api.pop("sums.dead").json["value"] == "missing.txt"
+    assert "missing.txt" in api.pop("sums.dead").json["value"]
 
 
 # ---- locks

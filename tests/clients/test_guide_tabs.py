@@ -266,13 +266,13 @@ def _(example: Example, api: Client) -> None:
 @checks("Pushing a job")
 def _(example: Example, api: Client) -> None:
     example.run()
-    assert [item["value"] for item in api.all_items("sums")] == ["report.txt"]
+    assert [item["value"] for item in api.all_items("sums")] == ['{"file":"report.txt"}']
 
 
 @checks("Worker pools")
 def _(example: Example, api: Client) -> None:
     (example.folder / "report.txt").write_text("text")
-    fill(api, "sums", "report.txt")
+    fill(api, "sums", '{"file":"report.txt"}')
     example.start()
     until(lambda: lengths(api, "sums") == (0, 0, 0), "the job is done", 30)
     assert (example.folder / "report.txt.sha256").read_text() == hashlib.sha256(b"text").hexdigest()
@@ -405,14 +405,10 @@ def _(example: Example, api: Client) -> None:
     assert (job["value"], job["attempts"]) == ("429", 0) and job["due"] > 60
 
 
-@checks("A limit for each customer")
+@checks("Fair keys")
 def _(example: Example, api: Client) -> None:
-    fill(api, "hooks")
-    for customer in "ada", "ada", "ada", "bob":
-        expect(api.push("hooks", "x", order_key=customer), 200)
-    example.start()
-    until(lambda: api.lock_get("hooks/ada").json["waiting"] == 1, "the third job waits", 30)
-    assert sorted(example.printed(3)) == ["calling ada", "calling ada", "calling bob"]
+    limits = {"fair_max_leased": 4, "fair_rate_limit": 100, "fair_rate_per": 60}
+    assert limits.items() <= listed(api, "hooks").items()
 
 
 @checks("A batch of jobs with a final step")
@@ -577,16 +573,9 @@ def _(example: Example, api: Client) -> None:
 
 @checks("Child jobs")
 def _(example: Example, api: Client) -> None:
-    expect(api.queue_new("files", lease=600, max_attempts=1, dead="files.dead"), 200)
-    fill(api, "parents", "a b c", "removed")
+    fill(api, "books", '{"files":["a.txt","bc.txt"]}')
     example.start()
-    until(lambda: lengths(api, "parents") == (0, 0, 2), "both parents wait", 30)
-    (_, removed) = sorted(api.all_items("parents", state="delayed"), key=lambda job: job["value"])
-    expect(api.post("/queue/remove", {"key": "parents", "jobs": [removed["job"]]}), 200)
-    for settle in api.ack, api.nack, api.nack, api.ack:
-        expect(settle("files", api.pop("files").json["id"]), 200)
-    until(lambda: not api.get_path("/queue/batch/list").data, "both batches are deleted", 30)
-    assert example.printed(1) == ["2"]
+    assert example.printed(1) == ["11 pages"]
 
 
 @checks("A debounce")

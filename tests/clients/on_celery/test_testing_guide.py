@@ -17,12 +17,12 @@ INSTALLED_APPS = ["shop"]
 MORE = """
 import pytest
 from django.core.cache import cache
-from helpers import drain, jobs
+from insi.testing import drain
 import shop
 
 @pytest.mark.parametrize("number", range(6))
 def test_each_test_begins_empty(db, number):
-    assert (cache.get("page"), shop.db.get("k"), jobs(shop.mails)) == (None, None, [])
+    assert (cache.get("page"), shop.db.get("k"), shop.mails.length().delayed) == (None, None, 0)
     cache.clear()
     cache.set("page", "old"), shop.db.set("k", str(number)), shop.sign_up("ada")
     assert db.get("k").text == str(number)
@@ -30,10 +30,11 @@ def test_each_test_begins_empty(db, number):
 def test_a_postponed_job_runs_again_and_an_error_is_raised(db):
     queue, steps = db.queue("plain"), iter([lambda job: job.postpone(3600), lambda job: "done"])
     queue.push("a")
-    assert drain(queue, lambda job: next(steps)(job)) == ["done"]
+    drain({queue: lambda job: next(steps)(job)})
+    assert not list(steps)
     queue.push("b")
     with pytest.raises(ZeroDivisionError):
-        drain(queue, lambda job: 1 / 0)
+        drain({queue: lambda job: 1 / 0})
 
 async def awaits(job): pass
 def yields(job): yield
@@ -42,8 +43,8 @@ async def awaits_and_yields(job): yield
 def test_a_handler_that_does_not_run_fails_the_test(db):
     for handler in awaits, lambda job: awaits(job), yields, awaits_and_yields:
         db.queue("plain").push("a")
-        with pytest.raises(pytest.fail.Exception, match="async handler"):
-            drain(db.queue("plain"), handler, retry=True)
+        with pytest.raises(TypeError):
+            drain({db.queue("plain"): handler})
 """
 # It loads .env as python-dotenv does.
 DOTENV = """

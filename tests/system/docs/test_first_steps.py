@@ -260,7 +260,7 @@ EXPECTED = {  # a command of the two pages, and what it must print
     "$URL/get?key=cart:7": r'"data": ?"3 apples"',
     "insic --root cache get session:9": r"^ada$",
     "insic --root atomic add hits 5": r"^5$",
-    "insic --root queue pop jobs": r"^resize 7.png$",
+    "insic --root queue pop jobs": r'^{"resize":"7.png"}$',
     "insic --root lock report": r"^nobody else does this now$",
     "insic --root transaction": r"^OK\n0\nOK$",
     "insic --root get before": r"^the crash$",
