@@ -45,13 +45,12 @@ func TestAFailThatIsCutOffFailsTheAttemptEvenIfItsErrorIsIgnored(t *testing.T) {
 	wantText(t, failure(t, db), "no such user")
 }
 
-func TestResultThatTheQueueDoesNotKeepIsReported(t *testing.T) {
+func TestAResultNeedsNoOptionBecauseTheJobMayBeAChild(t *testing.T) {
 	t.Parallel()
-	_, logged := workOnce(t, func(_ context.Context, job *insi.Job) error {
-		job.SetResult([]byte("done"))
-		return nil
-	})
-	wantText(t, logged, "WithResults")
+	_, job := popNew(t)
+	wantErr(t, job.SetJSONResult("done"))
+	wantErr(t, job.Ack(t.Context()))
+	wantErr(t, job.SetJSONResult("too late"), insi.ErrBadRequest)
 }
 
 func TestAnyTransactionStoresTheResultsOfItsAcks(t *testing.T) {

@@ -26,6 +26,10 @@ type overdueJobs struct {
 	endStall context.CancelFunc
 }
 
+func newOverdueJobs(concurrency int) *overdueJobs {
+	return &overdueJobs{concurrency: concurrency, jobs: map[*Job]bool{}}
+}
+
 // add keeps a job until its handler ends or its worker stops, and then closes the returned channel.
 func (o *overdueJobs) add(worker context.Context, job *Job, ended <-chan error) <-chan struct{} {
 	o.mu.Lock()

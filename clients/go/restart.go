@@ -13,7 +13,7 @@ const unreadAdvice = "the job would lose an unread signal; loop with Job.Restart
 // Return from the handler after it.
 //
 // [Job.Tx] commits, but no result is stored. The job loses its steps, and the signals that it has
-// read. It keeps its id, its order key, and its unread signals.
+// read. It keeps its id, its keys, and its unread signals.
 func (j *Job) Restart(value []byte) {
 	if j.isSealed.Load() {
 		j.report("a job does not restart", errSealed)
@@ -32,7 +32,7 @@ func (j *Job) Restart(value []byte) {
 // removeAtAck follows a handler that has returned ErrCancelled. Unlike a removal, an ack respects
 // the lease, and later messages.
 func (j *Job) removeAtAck() {
-	j.Tx.calls, j.Tx.err = nil, nil
+	j.Tx.Discard()
 	j.steps.mu.Lock()
 	defer j.steps.mu.Unlock()
 	j.steps.removes, j.steps.restartValue = true, nil

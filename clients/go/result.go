@@ -1,6 +1,7 @@
 package insi
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,8 @@ const deadCheckInterval = time.Second
 // maxResultWaits bounds the long polls for results. Further waits have only the checks.
 const maxResultWaits = 100
 
+const maxChildResult = 256 << 10 // the cluster's limit, in bytes of JSON
+
 // A JobError is the result of a job that has become a dead letter. It matches [ErrJobFailed].
 type JobError struct {
 	ID   string
@@ -25,6 +28,52 @@ func (e *JobError) Error() string { return fmt.Sprintf("insi: job %s has failed:
 
 // Unwrap returns [ErrJobFailed].
 func (e *JobError) Unwrap() error { return ErrJobFailed }
+
+// SetResult sets the value that commits with the ack, if the queue has [WithResults]. Without the call,
+// the result is empty. If the cluster cannot store the value, the client logs that, and the job commits
+// without it. During a step, the call fails the attempt, because a later run would skip it.
+//
+// The parent of a child gets the value as a JSON string, or null without the call; see [Job.Call]. A
+// child becomes a dead letter if its result is not UTF-8, or has more than 256 KiB.
+func (j *Job) SetResult(value []byte) {
+	_ = j.SetJSONResult(value) // it has logged its error
+}
+
+// SetJSONResult is [Job.SetResult] for anything that marshals to JSON. A string or []byte stays as it
+// is. Return the error from the handler.
+func (j *Job) SetJSONResult(result any) (err error) {
+	switch {
+	case j.isSealed.Load():
+		err = fmt.Errorf("%w: %w", ErrBadRequest, errSealed)
+	case !j.steps.checkOutsideSteps("SetResult came", "return the value from the step"):
+		return j.steps.checkComplete()
+	default:
+		if err = j.storeResult(result); err != nil && j.isChild() { // another attempt would only repeat the work
+			return j.failIfFatal(j.ctx, fatalError{fmt.Errorf("the result cannot reach the job's parent: %w", err)})
+		}
+	}
+	j.report("a result is not stored", err)
+	return err
+}
+
+func (j *Job) storeResult(result any) (err error) {
+	value, isBytes := asBytes(result)
+	forParent := j.forParent
+	if isBytes && j.isChild() {
+		forParent, err = marshal(string(value))
+	} else if !isBytes {
+		if value, err = marshal(result); j.isChild() {
+			forParent = value
+		}
+	}
+	if len(forParent) > maxChildResult {
+		err = misuse("it has more than 256 KiB; store it as a blob")
+	}
+	if err == nil {
+		j.result, j.forParent = bytes.Clone(value), forParent
+	}
+	return err
+}
 
 // Result waits for the result of a job; see [WithResults]. It returns [ErrJobOpen] if the job is
 // not done after wait, and a [*JobError] if it is a dead letter. It returns [ErrNotFound] for a job

@@ -38,6 +38,7 @@ type Run struct {
 	Size     int           // of the whole value
 	Priority int
 	OrderKey string
+	FairKey  string
 	Headers  Headers
 	Journal  []RunEntry // the newest steps and signals of a job that has left or restarted
 }
@@ -70,7 +71,7 @@ func (r listedRun) run() (Run, error) {
 	it, err := r.in("")
 	run := Run{Job: it.ID, Outcome: r.Outcome, Attempt: r.Attempt, Consumer: it.Consumer, Error: it.Error,
 		EndedAgo: time.Duration(r.EndedAgo), Held: time.Duration(r.Held), Age: it.Age, Value: it.Value,
-		Size: it.Size, Priority: it.Priority, OrderKey: it.OrderKey, Headers: it.Headers}
+		Size: it.Size, Priority: it.Priority, OrderKey: it.OrderKey, FairKey: it.FairKey, Headers: it.Headers}
 	for _, entry := range r.Journal {
 		entry.Error = errorText(entry.Value)
 		run.Journal = append(run.Journal, entry.RunEntry)

@@ -19,7 +19,7 @@ type QueueLength struct {
 	Paused                 bool
 	Blocked                int           // they wait for an earlier job with their order key
 	OldestBlocked          time.Duration // for which the first of those has been blocked; 0 if that is not known
-	ResumesIn              time.Duration // until the next job may start, while the rate limit or PauseFor holds jobs back
+	ResumesIn              time.Duration // until the next job may start, while a rate limit or PauseFor holds jobs back
 }
 
 // A QueueInfo is a queue with its counters and settings. A setting that it does not have is zero.
@@ -36,6 +36,9 @@ type QueueInfo struct {
 	ExpireAfter   time.Duration
 	RateLimit     int
 	RatePer       time.Duration
+	FairMaxLeased int
+	FairRateLimit int
+	FairRatePer   time.Duration
 	KeepRuns      time.Duration
 	Discarded     int    // jobs that have expired, and were deleted because the queue had no Dead
 	topics        string // in JSON, so that programs can compare a QueueInfo
@@ -69,6 +72,9 @@ type listedQueue struct {
 	OldestBlocked                    seconds `json:"oldest_blocked"`
 	RateLimit                        int     `json:"rate_limit"`
 	RatePer                          seconds `json:"rate_per"`
+	FairMaxLeased                    int     `json:"fair_max_leased"`
+	FairRateLimit                    int     `json:"fair_rate_limit"`
+	FairRatePer                      seconds `json:"fair_rate_per"`
 	KeepRuns                         seconds `json:"keep_runs"`
 	ResumesIn                        seconds `json:"resumes_in"`
 	Topics                           json.RawMessage
@@ -88,6 +94,7 @@ func (q listedQueue) length() QueueLength {
 func (q listedQueue) info() QueueInfo {
 	return QueueInfo{q.Key, q.length(), time.Duration(q.Lease), q.MaxAttempts, q.Dead, q.DeadIsDefault,
 		q.MaxLeased, q.OrderByTopic, q.MaxLength, time.Duration(q.ExpireAfter), q.RateLimit, time.Duration(q.RatePer),
+		q.FairMaxLeased, q.FairRateLimit, time.Duration(q.FairRatePer),
 		time.Duration(q.KeepRuns), q.Discarded, string(q.Topics), q.Pushed, q.Completed, q.Failed,
 		time.Duration(q.LastCompleted), q.RunSeconds, q.TimedRuns, q.Waiting}
 }
@@ -151,6 +158,7 @@ type Item struct {
 	Error    string        // why the last attempt has failed
 	Origin   string        // the queue that a dead letter came from
 	OrderKey string
+	FairKey  string
 	Batch    string  // the name of the batch that it is an open part of
 	Consumer string  // the worker that holds a leased job; see [WithConsumer]
 	Headers  Headers // nil with [ItemsOptions.NoValues]
@@ -165,6 +173,7 @@ type listedItem struct {
 	State                             State // only if it was asked for by its id or order key
 	Bytes, Attempts, Priority         int
 	OrderKey                          string `json:"order_key"`
+	FairKey                           string `json:"fair_key"`
 	Age, Due                          seconds
 	Headers                           Headers
 }
@@ -173,7 +182,8 @@ func (it listedItem) in(state State) (Item, error) {
 	entry, err := it.entry(OfValues)
 	return Item{ID: it.Job, State: state, Value: entry.Value, Size: it.Bytes, Attempts: it.Attempts,
 		Age: time.Duration(it.Age), Due: time.Duration(it.Due), Error: it.Error, Origin: it.From,
-		Priority: it.Priority, OrderKey: it.OrderKey, Batch: it.Batch, Consumer: it.Consumer, Headers: it.Headers}, err
+		Priority: it.Priority, OrderKey: it.OrderKey, FairKey: it.FairKey, Batch: it.Batch,
+		Consumer: it.Consumer, Headers: it.Headers}, err
 }
 
 // Items yields the jobs of a state, in the order in which they will come. A job that changes its

@@ -22,7 +22,7 @@ pytestmark = pytest.mark.timeout(600)  # a test compiles, or runs a whole suite
 SURROUNDINGS = """package main
 
 import ("bytes"; "context"; "errors"; "fmt"; "io"; "os"; "os/signal"; "syscall"; "time")
-import ("github.com/netresearch/go-cron"; "insi.internal/insi")
+import ("github.com/netresearch/go-cron"; "insi.internal/insi"; "insi.internal/insi/insitest")
 
 var (
     ctx context.Context; db *insi.Client; err error; body []byte; cursor string; file *os.File

@@ -18,6 +18,7 @@ import (
 	"unicode/utf8"
 
 	"insi.internal/insi"
+	"insi.internal/insi/insitest"
 )
 
 func (r request) run(on int64, op string) (any, error) {
@@ -36,6 +37,16 @@ func (r request) run(on int64, op string) (any, error) {
 		return spans(), nil
 	case op == "job.headers":
 		return kept[*insi.Job](on).Headers, nil
+	case op == "job.fair_key":
+		return known(kept[*insi.Job](on).FairKey), nil
+	case op == "job.data":
+		return readData(kept[*insi.Job](on).Decode)
+	case op == "tx.drop":
+		addCalls(kept[*insi.Client](on).Tx(), r.Calls)
+		return nil, nil
+	case op == "tx.discard":
+		addCalls(kept[*insi.Client](on).Tx(), r.Calls).Discard()
+		return nil, nil
 	case op == "connect":
 		return nil, r.connect()
 	case op == "clock":
@@ -114,6 +125,11 @@ func (r request) run(on int64, op string) (any, error) {
 		return object{"connected": m.Connected(), "changes": m.changes.Load()}, nil
 	}
 	return unknown(op)
+}
+
+func readData(decode func(any) error) (data any, err error) {
+	err = decode(&data)
+	return data, err
 }
 
 type mirror struct {
@@ -223,6 +239,8 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			shown["max_leased"], shown["order_by_topic"] = known(queue.MaxLeased), queue.OrderByTopic
 			shown["max_length"], shown["expire_after"] = known(queue.MaxLength), known(queue.ExpireAfter.Seconds())
 			shown["rate_limit"], shown["rate_per"] = known(queue.RateLimit), known(queue.RatePer.Seconds())
+			shown["fair_max_leased"], shown["fair_rate_limit"] = known(queue.FairMaxLeased), known(queue.FairRateLimit)
+			shown["fair_rate_per"] = known(queue.FairRatePer.Seconds())
 			shown["discarded"], shown["keep_runs"] = queue.Discarded, known(queue.KeepRuns.Seconds())
 			shown["pushed"], shown["completed"], shown["failed"] = queue.Pushed, queue.Completed, queue.Failed
 			shown["run_seconds"], shown["timed_runs"] = queue.RunSeconds, queue.TimedRuns
@@ -269,6 +287,12 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			if r.RateLimit != nil {
 				options = append(options, insi.WithRateLimit(*r.RateLimit, r.RatePer.duration()))
 			}
+			if r.FairMaxLeased != nil {
+				options = append(options, insi.WithFairMaxLeased(*r.FairMaxLeased))
+			}
+			if r.FairRateLimit != nil {
+				options = append(options, insi.WithFairRateLimit(*r.FairRateLimit, r.FairRatePer.duration()))
+			}
 			if r.KeepRuns != nil {
 				options = append(options, insi.WithKeepRuns(r.KeepRuns.duration()))
 			}
@@ -287,6 +311,13 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 		return r.lock(db)
 	case "tx":
 		return r.commit(db)
+	case "drain":
+		r.Blind = true
+		handlers := insitest.Handlers{}
+		for _, id := range r.Queues {
+			handlers[kept[queue](id).Queue] = r.handle
+		}
+		return nil, insitest.Drain(ctx, db, handlers, insitest.Options{Retry: r.Retry})
 	case "publish":
 		return db.PublishWith(ctx, r.Topic, r.eventData(), insi.PublishOptions{FollowUp: r.FollowUp, Headers: r.Headers})
 	case "subscribe":
@@ -410,14 +441,20 @@ func (r request) queue(queue queue, op string) (any, error) {
 	wait := cmp.Or(r.Wait, new(seconds)).duration()
 	switch op {
 	case "push":
+		if r.Data != nil {
+			id, err := queue.Typed[any]().Push(r.ctx, decoded[any](r.Data), r.pushOptions())
+			return known(id), err
+		}
 		id, err := queue.PushWith(r.ctx, r.Value, r.pushOptions())
 		return known(id), err
 	case "create":
 		return nil, queue.CreateWith(r.ctx, insi.CreateOptions{FollowUp: r.FollowUp})
-	case "result":
+	case "result", "result_data":
 		entry, err := queue.Result(r.ctx, r.ID, wait)
 		if errors.Is(err, insi.ErrJobOpen) {
 			return nil, nil
+		} else if err == nil && op == "result_data" {
+			return readData(entry.Decode)
 		}
 		return object{"value": value(entry.Value)}, err
 	case "schedule":
@@ -513,6 +550,11 @@ func (r request) handle(ctx context.Context, job *insi.Job) error {
 		answer, err = (&run{request: r, job: job, number: answer.Answer}).play(ctx, answer)
 	}
 	addCalls(job.Tx, answer.Calls)
+	if answer.Unstorable {
+		err = job.SetJSONResult(func() {})
+	} else if answer.Result != nil {
+		err = job.SetJSONResult(decoded[any](answer.Result))
+	}
 	return obey(ctx, job, answer, err)
 }
 
@@ -545,11 +587,12 @@ func obey(ctx context.Context, job *insi.Job, answer message, err error) error {
 
 func (a arguments) pushOptions() insi.PushOptions {
 	return insi.PushOptions{Delay: a.Delay.duration(), Priority: a.Priority, Unique: a.Unique,
-		FollowUp: a.FollowUp, OrderKey: a.OrderKey, Headers: a.Headers, Once: a.Once}
+		FollowUp: a.FollowUp, OrderKey: a.OrderKey, FairKey: a.FairKey, Headers: a.Headers, Once: a.Once}
 }
 
 func (a arguments) signalOptions() insi.SignalOptions {
-	return insi.SignalOptions{Unique: a.Unique, Optional: a.Optional, Start: a.Start, Priority: a.Priority, Headers: a.Headers}
+	return insi.SignalOptions{Unique: a.Unique, Optional: a.Optional, Start: a.Start, Priority: a.Priority,
+		FairKey: a.FairKey, Headers: a.Headers}
 }
 
 func (r request) lock(db *insi.Client) (any, error) {
@@ -623,7 +666,11 @@ func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
 		case "cache_delete":
 			tx.CacheDelete(c.Key)
 		case "push":
-			tx.PushWith(kept[queue](c.Queue).Queue, c.Value, c.pushOptions())
+			if to := kept[queue](c.Queue); c.Data != nil {
+				to.Typed[any]().PushIn(tx, decoded[any](c.Data), c.pushOptions())
+			} else {
+				tx.PushWith(to.Queue, c.Value, c.pushOptions())
+			}
 		case "cache_touch":
 			tx.CacheTouch(c.Key, c.TTL.duration())
 		case "counter_get":
@@ -859,7 +906,8 @@ func showRun(run insi.Run) any {
 	return object{"job": run.Job, "outcome": run.Outcome, "attempt": run.Attempt, "consumer": known(run.Consumer),
 		"error": known(run.Error), "ended_ago": run.EndedAgo.Seconds(), "held": known(run.Held.Seconds()),
 		"age": run.Age.Seconds(), "value": value(run.Value), "preview": value(run.Preview), "size": run.Size,
-		"priority": run.Priority, "order_key": known(run.OrderKey), "headers": run.Headers, "journal": journal}
+		"priority": run.Priority, "order_key": known(run.OrderKey), "fair_key": known(run.FairKey),
+		"headers": run.Headers, "journal": journal}
 }
 
 func showItem(item insi.Item) any {
@@ -867,7 +915,7 @@ func showItem(item insi.Item) any {
 		"attempts": item.Attempts, "age": item.Age.Seconds(), "due": known(item.Due.Seconds()),
 		"error": known(item.Error), "origin": known(item.Origin), "priority": item.Priority,
 		"order_key": known(item.OrderKey), "consumer": known(item.Consumer), "headers": item.Headers,
-		"batch": known(item.Batch)}
+		"fair_key": known(item.FairKey), "batch": known(item.Batch)}
 }
 
 func showLength(length insi.QueueLength) object {

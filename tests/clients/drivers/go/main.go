@@ -78,6 +78,13 @@ type arguments struct {
 	Data, Body                                        json.RawMessage
 	Base64                                            []byte
 	Calls, Do                                         []arguments
+	Children                                          map[string]arguments
+	Queues                                            []int64
+	Retry                                             bool
+	FairKey                                           string   `json:"fair_key"`
+	FairMaxLeased                                     *int     `json:"fair_max_leased"`
+	FairRateLimit                                     *int     `json:"fair_rate_limit"`
+	FairRatePer                                       seconds  `json:"fair_rate_per"`
 	Amount                                            int64    `json:",string"`
 	OldValue                                          *value   `json:"old_value"`
 	RetryDelay                                        *seconds `json:"retry_delay"`
@@ -210,6 +217,9 @@ func describe(err error) object {
 	}
 	if failed := (*insi.JobError)(nil); errors.As(err, &failed) {
 		described["error"] = failed.Text
+	}
+	if failed, ok := errors.AsType[childFailure](err); ok {
+		described["results"], described["errors"] = failed.results, failed.Errors
 	}
 	return described
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -100,10 +101,40 @@ func (r *run) perform(ctx context.Context, action arguments) (result json.RawMes
 		err = r.job.Sleep(ctx, action.Name, action.Duration.duration())
 	case "wait":
 		_, err = r.job.Wait(ctx, action.Name, action.Timeout.duration(), &result)
+	case "call":
+		result, err = r.job.Call[json.RawMessage](ctx, action.Name, action.child(), action.Timeout.duration())
+		err = withResults(err, map[string]json.RawMessage{})
+	case "call_many":
+		children := map[string]insi.Child{}
+		for key, child := range action.Children {
+			children[key] = child.child()
+		}
+		results, err := r.job.CallMany[json.RawMessage](ctx, action.Name, children, action.Timeout.duration())
+		if err != nil {
+			return nil, withResults(err, results)
+		}
+		return json.Marshal(results)
 	default:
 		_, err = unknown(action.Op)
 	}
 	return result, err
+}
+
+func (a arguments) child() insi.Child {
+	return insi.Child{Queue: kept[queue](a.Queue).Queue, Data: decoded[any](a.Data), Options: a.pushOptions()}
+}
+
+// A childFailure adds the results that a call returns beside its error.
+type childFailure struct {
+	*insi.ChildError
+	results map[string]json.RawMessage
+}
+
+func withResults(err error, results map[string]json.RawMessage) error {
+	if failed, ok := errors.AsType[*insi.ChildError](err); ok {
+		return childFailure{failed, results}
+	}
+	return err
 }
 
 func (r *run) step(tx *insi.Tx, name string, cancel func()) (json.RawMessage, error) {
