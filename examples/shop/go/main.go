@@ -21,9 +21,13 @@ var (
 	db       = must(insi.Connect(tracing()...))
 	invoices = db.Queue("invoices", insi.WithTopics("orders.new"), // each such event becomes a job
 		insi.WithLease(30*time.Second), insi.WithMaxAttempts(5), insi.WithDead("invoices.dead"))
-	reports = db.Queue("reports", insi.WithLease(30*time.Second))
+	reports = db.Queue("reports", insi.WithLease(30*time.Second)).Typed[report]()
 	parser  = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.DowOrDom)
 )
+
+type report struct {
+	Counter string `json:"counter"`
+}
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -61,12 +65,13 @@ func serve(ctx context.Context) {
 	config := must(db.Mirror(ctx, "cfg/"))
 	fmt.Println("open")
 	everyMinute := must(insi.Cron("* * * * *", "", parser.Parse))
-	go func() { check(reports.Schedule(ctx, "report", everyMinute, []byte("revenue"), insi.PushOptions{})) }()
+	revenue := must(reports.Encode(report{Counter: "revenue"}))
+	go func() { check(reports.Schedule(ctx, "report", everyMinute, revenue, insi.PushOptions{})) }()
 	go func() {
-		check(reports.Work(ctx, 1, func(ctx context.Context, job *insi.Job) error {
-			revenue, err := db.Counter("revenue").Get(ctx)
+		check(reports.Work(ctx, 1, func(ctx context.Context, job *insi.Job, wanted report) error {
+			count, err := db.Counter(wanted.Counter).Get(ctx)
 			if err == nil {
-				fmt.Println("revenue:", revenue)
+				fmt.Printf("%s: %d\n", wanted.Counter, count)
 			}
 			return err
 		}))
