@@ -221,7 +221,7 @@ describe("arguments", () => {
     }
     const internal = ["adopt", "changesQueue", "include", "prepare", "record", "seal", "send"];
     const ofAcks = ["ackAttempt", "keepOnlyAck", "pushesTo"];
-    expect(unguarded).toEqual(new Set(["close", ...ofAcks, ...internal]));
+    expect(unguarded).toEqual(new Set(["close", "workOnce", ...ofAcks, ...internal]));
   });
 
   test("set and delete happen only if their conditions hold", async () => {

@@ -7,19 +7,20 @@ import { expect, onTestFinished, test, vi } from "vitest";
 
 import { client, latch, shortenTimers } from "./helpers.js";
 
-test("a handler that returns an object commits without a result, with one report", async () => {
+test("a handler that returns a Map commits without a result, with one report", async () => {
   const [db, onError] = [client(), vi.fn()];
   const queue = db.queue("objects", { results: 60 });
   const id = await queue.push("x");
   const stop = new AbortController();
   const handler = (job: Job) => {
     stop.abort();
-    return job.tx.add("objects", 1);
+    job.tx.add("objects", 1);
+    return new Map();
   };
   await queue.work(handler, { signal: stop.signal, onError });
   expect(await db.counter("objects").get()).toBe(1n);
   expect(onError.mock.calls.map(([error]) => String(error))).toEqual([
-    expect.stringContaining("the result is not stored: a value must be a string"),
+    expect.stringContaining("the result is not stored: JSON cannot hold this type: Map"),
   ]);
   await expect(queue.result(id)).rejects.toThrow("no result");
 });
@@ -304,7 +305,7 @@ test.each([
 
 test("what would fail only at the first time of a schedule fails at once", async () => {
   const queue = client().queue("wrong");
-  await expect(queue.schedule("s", "0 3 * * *", {} as never)).rejects.toThrow(TypeError);
+  await expect(queue.schedule("s", "0 3 * * *", 9 as never)).rejects.toThrow(TypeError);
   await expect(queue.schedule("s", "0 3 * * *", "", { priority: 10 })).rejects.toThrow(RangeError);
   await expect(queue.schedule("s", "0 3 * * *", "", { unique: "" })).rejects.toThrow(RangeError);
 });

@@ -4,6 +4,7 @@ import { PassThrough, Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 
 import { BadRequest, Cancelled, Conflict, connect, NotFound, StepFailed, Unavailable } from "insi";
+import { drain } from "insi/testing";
 
 const objects = new Map(); // by the id of the request that returned them
 const stoppers = new Map(); // by the id of a call that lasts
@@ -24,6 +25,7 @@ const bigOut = (_, value) => (typeof value === "bigint" ? JSON.rawJSON(String(va
 const write = (message) => process.stdout.write(`${JSON.stringify(message, bigOut)}\n`);
 const valueIn = (value) =>
   typeof value === "string" ? value : Buffer.from(value.base64, "base64");
+const jobIn = (a) => ("data" in a ? a.data : valueIn(a.value));
 const base64 = (bytes) => ({ base64: Buffer.from(bytes).toString("base64") });
 const valueOut = (value) => (typeof value === "string" ? value : base64(value));
 const eventIn = (args) => ("base64" in args ? valueIn(args) : args.data);
@@ -48,12 +50,15 @@ const deadline = (a) => ({
 const pushOptions = (a) => ({
   ...pick(a, "delay", "priority", "unique", "headers", "once"),
   orderKey: a.order_key,
+  fairKey: a.fair_key,
   ...followUp(a),
 });
 const startOptions = (a) => ({
   ...pick(a, "unique", "optional", "priority", "headers"),
+  fairKey: a.fair_key,
   start: a.start === undefined ? undefined : valueIn(a.start),
 });
+const childIn = (a) => ({ queue: objects.get(a.queue), data: a.data, ...pushOptions(a) });
 const beginOptions = (a) => ({
   finalQueue: objects.get(a.then),
   sealAfter: a.seal_after,
@@ -75,7 +80,7 @@ function errorOut(error) {
   const kinds = [Unavailable, BadRequest, Conflict, NotFound]
     .filter((kind) => error instanceof kind)
     .map((kind) => kind.name);
-  return { type, kinds, message, reason, call, error: error.error };
+  return { type, kinds, message, reason, call, ...pick(error, "error", "results", "errors") };
 }
 
 function crash(text) {
@@ -114,7 +119,13 @@ async function playStep(id, run, job, step, tx) {
   addCalls(job.tx, answer.job_calls ?? []);
   addCalls(tx, answer.calls ?? []);
   await obey(job, answer);
-  return answer.unstorable ? NaN : answer.result;
+  return returned(answer);
+}
+
+function returned(answer) {
+  if (answer.return_tx) return addCalls(objects.get(answer.client).tx(), answer.return_tx);
+  if (answer.unstorable) return NaN;
+  return answer.value === undefined ? answer.result : valueIn(answer.value);
 }
 
 /** Performs the actions of an answer, and resolves to the answer about their outcome. */
@@ -125,6 +136,12 @@ async function act(id, run, job, { calls = [], do: actions, settle, ...others })
       job.step(a.name, (tx) => playStep(id, run, job, a.name, tx), pick(a, "tries", "added")),
     sleep: (a) => job.sleep(a.name, a.duration),
     wait: (a) => job.wait(a.name, a.timeout),
+    call: (a) =>
+      job.call(a.name, objects.get(a.queue), a.data, { ...pushOptions(a), timeout: a.timeout }),
+    call_many(a) {
+      const children = Object.entries(a.children).map(([key, child]) => [key, childIn(child)]);
+      return job.callMany(a.name, Object.fromEntries(children), { timeout: a.timeout });
+    },
     lock: async (a) => keep(`${run} ${a.name}`, await objects.get(a.client).lock(a.name)),
     unlock: (a) => objects.get(`${run} ${a.name}`).release(),
     async branch(a) {
@@ -161,7 +178,7 @@ async function ask(id, question, job, isBlind) {
   while (answer.do) answer = await act(id, number, job, answer);
   if (job) addCalls(job.tx, answer.calls ?? []);
   await obey(job, answer);
-  return answer.value === undefined ? undefined : valueIn(answer.value);
+  return returned(answer);
 }
 
 function restart(job, { restart: value }) {
@@ -201,7 +218,7 @@ const TX_CALLS = {
   take: (tx, a) => tx.take(a.key, BigInt(a.amount)),
   cache_set: (tx, a) => tx.cacheSet(a.key, valueIn(a.value), writeOptions(a)),
   cache_delete: (tx, a) => tx.cacheDelete(a.key, writeOptions(a)),
-  push: (tx, a) => tx.push(objects.get(a.queue), valueIn(a.value), pushOptions(a)),
+  push: (tx, a) => tx.push(objects.get(a.queue), jobIn(a), pushOptions(a)),
   cache_touch: (tx, a) => tx.cacheTouch(a.key, a.ttl),
   counter_get: (tx, a) => tx.counterGet(a.key),
   delete_prefix: (tx, a) => tx.deletePrefix(a.prefix),
@@ -302,6 +319,13 @@ const OPERATIONS = {
       numbers,
     };
   },
+  "tx.drop": (db, a) => void addCalls(db.tx(), a.calls),
+  "tx.discard": (db, a) => addCalls(db.tx(), a.calls).discard(),
+  drain(_, { queues, retry }, id) {
+    const handler = (job) => ask(id, jobOut(job), job, true);
+    const handlers = queues.map((queue) => [objects.get(queue), handler]);
+    return drain(handlers, { retry });
+  },
 
   queue: (db, a, id) =>
     keep(
@@ -317,18 +341,21 @@ const OPERATIONS = {
         orderByTopic: a.order_by_topic,
         rateLimit: a.rate_limit,
         ratePer: a.rate_per,
+        fairMaxLeased: a.fair_max_leased,
+        fairRateLimit: a.fair_rate_limit,
+        fairRatePer: a.fair_rate_per,
         keepRuns: a.keep_runs,
       }),
     ),
   "queue.create": (queue, a) => queue.create(followUp(a)),
-  "queue.push": (queue, a, id) =>
-    queue.push(valueIn(a.value), { ...pushOptions(a), signal: signalOf(id) }),
+  "queue.push": (queue, a, id) => queue.push(jobIn(a), { ...pushOptions(a), signal: signalOf(id) }),
   async "queue.result"(queue, a) {
     const entry = await queue.result(a.id, { wait: a.wait });
     return entry && { value: valueOut(entry.value) };
   },
-  "queue.schedule": (queue, { name, cron, value, order_key: orderKey, ...options }, id) =>
-    queue.schedule(name, cron, valueIn(value), { ...options, orderKey, signal: signalOf(id) }),
+  "queue.result_data": async (queue, a) => (await queue.result(a.id, { wait: a.wait }))?.data,
+  "queue.schedule": (queue, a, id) =>
+    queue.schedule(a.name, a.cron, jobIn(a), { ...pushOptions(a), tz: a.tz, signal: signalOf(id) }),
   "queue.now": (queue, a) => queue.now(a.ids),
   "queue.signal": (queue, a) => queue.signal(a.id, a.name, a.data, { unique: a.unique }),
   "queue.signal_by_key": (queue, a) =>
@@ -371,7 +398,7 @@ const OPERATIONS = {
   batch: (db, a, id) => keep(id, db.batch(a.name)),
   batches: (db, a) => collect(db.batches(a.prefix ?? ""), progressOut),
   "batch.begin": (batch, a) => batch.begin(beginOptions(a)),
-  "batch.push": (batch, a) => batch.push(objects.get(a.queue), valueIn(a.value), pushOptions(a)),
+  "batch.push": (batch, a) => batch.push(objects.get(a.queue), jobIn(a), pushOptions(a)),
   "batch.push_many": (batch, a) =>
     batch.pushMany(objects.get(a.queue), Readable.from(a.parts.map(valueIn)), pushOptions(a)),
   "batch.seal": (batch) => batch.seal(),
@@ -383,6 +410,8 @@ const OPERATIONS = {
   "batch.failures": (batch) => collect(batch.failures(), runOut),
   "job.batch": ({ batch }, _, id) => keep(id, batch, batch && { name: batch.name }),
   "job.id": (job) => job.id,
+  "job.data": (job) => job.data,
+  "job.fair_key": (job) => job.fairKey,
   "job.headers": (job) => job.headers,
   async "job.ack"(job, a) {
     if (a.result !== undefined) job.setResult(valueIn(a.result));

@@ -1,10 +1,12 @@
 // The state of one attempt at a job. `Job` is what a handler sees of it.
 
+import { jobValue, resultValue } from "./data.js";
 import { describe } from "./describe.js";
 import { InsiError, LeaseLost } from "../errors.js";
 import type { RunLock } from "./isolation.js";
 import type { Job } from "./job.js";
 import type { Journal, JournalEntry } from "./journal.js";
+import { toJson } from "../json.js";
 import { onAbortSeen } from "../seen.js";
 import { Lease, type Terms } from "../lease.js";
 import { pickOptions, secondsOf } from "../options.js";
@@ -14,7 +16,7 @@ import { backoff, LONGEST_DELAY, now, Scope, sleep, type Seconds } from "../time
 import type { JobHeaders, Span } from "../net/tracer.js";
 import { Tx } from "../transaction.js";
 import { post, type CallOptions, type Transport } from "../net/transport.js";
-import { encode, type Value } from "../value.js";
+import { bytesOf, encode } from "../value.js";
 
 /** An item in the response of a pop. */
 export interface JobBody {
@@ -26,7 +28,9 @@ export interface JobBody {
   lease: number;
   priority?: number;
   order_key?: string;
+  fair_key?: string;
   batch?: string;
+  child?: boolean;
   headers?: JobHeaders;
   journal?: JournalEntry[];
   crowded?: boolean;
@@ -63,6 +67,17 @@ interface StepsOfAttempt {
   stepOf(error: unknown): string | undefined;
 }
 
+/** A sleep, wait or call that has ended a run. */
+export interface Pause {
+  /** In Unix milliseconds. A call without a timeout has Infinity. */
+  end: number;
+  /** Whether this run has begun it. */
+  isNew: boolean;
+}
+
+/** The server's limit for the result of a child, in bytes. */
+const LARGEST_CHILD_RESULT = 256 * 1024;
+
 /** The seconds for which a commit that gets 507 is retried. */
 const SPACE_WAIT = 300;
 
@@ -93,7 +108,9 @@ export class Attempt {
   leastLease = 0;
   /** The locks that a worker's handler has taken, and still holds. */
   readonly locks = new Set<RunLock>();
+  pause: Pause | undefined;
   readonly #transport: Transport;
+  readonly #isChild: boolean;
   #steps: StepsOfAttempt | undefined;
   /** The ack's field `restart` or `remove`. */
   #ending: object | undefined;
@@ -123,6 +140,7 @@ export class Attempt {
     this.id = body.id;
     this.consumer = consumer;
     this.#transport = transport;
+    this.#isChild = body.child ?? false;
     this.tx = new Tx(transport).ackAttempt(this);
     this.lease = new Lease(transport, this.#leaseTerms(ttl), sentAt + Math.min(body.lease, ttl));
   }
@@ -200,10 +218,11 @@ export class Attempt {
   }
 
   /** Postpones the job for a pause, but in a worker only after its handler, which may yet do harm. */
-  async suspend(seconds: number): Promise<void> {
+  async suspend(pause: Pause): Promise<void> {
     this.#checkTime();
     this.#drop();
-    this.#wakeTime = now() + seconds;
+    this.pause = pause;
+    this.#wakeTime = now() + (pause.end - Date.now()) / 1000;
     if (!this.consumer.isWorker) await this.finishSuspension();
   }
 
@@ -222,7 +241,7 @@ export class Attempt {
   async checkNotSuspended(): Promise<void> {
     if (!this.isSuspended) return;
     const harm = "the handler has ignored Suspended, and may have undone its steps";
-    const error = new TypeError(`${harm}; await each sleep or wait, and let that error pass`);
+    const error = new TypeError(`${harm}; await each sleep, wait or call, and let that error pass`);
     await this.fail(error);
     throw error;
   }
@@ -304,17 +323,14 @@ export class Attempt {
 
   // ---- what commits with the ack
 
-  setResult(value: Value): void {
-    if (this.consumer.results === undefined) {
-      throw new TypeError(`the queue '${this.queue}' keeps no results; open it with { results }`);
-    }
+  setResult(value: unknown): void {
     this.#checkForAck("setResult");
     this.result = value;
   }
 
-  restart(value: Value): void {
+  restart(value: unknown): void {
     this.#checkForAck("restart");
-    this.#ending = encode({ restart: value });
+    this.#ending = encode({ restart: jobValue(value) });
   }
 
   get restarts(): boolean {
@@ -338,7 +354,24 @@ export class Attempt {
   /** The further fields of the ack in this transaction. Without any, it can share a request. */
   ackFields(tx = this.tx): object {
     const read = this.#steps?.journal.signalsRead(this.restarts, tx.pushesTo(this.queue));
-    return this.#adoptedFields ?? { ...this.#ending, ...read };
+    return this.#adoptedFields ?? { ...(this.#ending ?? this.#childResult()), ...read };
+  }
+
+  /** A handler that ends with a call of `job.tx` returns that, and means no result. */
+  get #returned(): unknown {
+    return Tx.is(this.result) ? undefined : this.result;
+  }
+
+  /** The field of a child's ack. Throws if its parent could never get the result. */
+  #childResult(): { result: string } | undefined {
+    if (!this.#isChild) return undefined;
+    try {
+      const result = toJson(this.#returned ?? null);
+      if (bytesOf(result).length <= LARGEST_CHILD_RESULT) return { result };
+      throw new RangeError("it has more than 256 KiB");
+    } catch (cause) {
+      throw new TypeError(`the result cannot reach the parent: ${String(cause)}`, { cause });
+    }
   }
 
   /** Takes the ack that an earlier attempt could not commit. */
@@ -348,12 +381,12 @@ export class Attempt {
     this.#adoptedFields = earlier.ackFields();
   }
 
-  /** The call that stores the result, if the queue keeps results and this one is a value. */
+  /** The call that stores the result, if the queue keeps results and this one can be stored. */
   resultCall(): object | undefined {
     const ttl = this.consumer.results;
     if (ttl === undefined || this.#ending) return undefined;
     try {
-      const value = encode({ value: (this.result ?? "") as Value });
+      const value = encode({ value: resultValue(this.#returned ?? "") });
       return { call: "/cache/set", key: resultKey(this.queue, this.job.id), ...value, ttl };
     } catch (error) {
       this.reportLostResult(error as Error);
@@ -382,7 +415,13 @@ export class Attempt {
     this.#steps?.checkComplete();
     this.tx.seal();
     if (this.lease.commits) await this.lease.commits;
-    const hasFields = Object.keys(this.ackFields()).length > 0;
+    let hasFields: boolean;
+    try {
+      hasFields = Object.keys(this.ackFields()).length > 0;
+    } catch (error) {
+      await this.fail(error); // Another attempt would only repeat the child's work.
+      throw error;
+    }
     const isPlain = this.tx.size === 1 && this.consumer.results === undefined && !hasFields;
     const share = options?.signal ? undefined : this.consumer.ack; // A signal ends all acks.
     const ack = () => {

@@ -1,11 +1,12 @@
 // Waiting for the result of a job.
 
+import { JobResult } from "./data.js";
 import { JobFailed, NotFound, QueueNotFound } from "../errors.js";
 import { ifMissing } from "../net/failures.js";
 import type { Item } from "./queue.js";
 import { now, Scope, sleep } from "../time.js";
 import { withQuery, type Transport } from "../net/transport.js";
-import { entryOf, fitsKey, type Entry, type EntryBody } from "../value.js";
+import { entryOf, fitsKey, type EntryBody } from "../value.js";
 
 /** The seconds between two checks. Nothing announces that a job has become a dead letter. */
 const PERIOD = 1;
@@ -33,14 +34,14 @@ export async function waitForResult(
   search: Search,
   wait: number,
   signal: AbortSignal | undefined,
-): Promise<Entry | undefined> {
+): Promise<JobResult | undefined> {
   const key = resultKey(queue, id);
 
-  async function check(): Promise<Entry | undefined> {
+  async function check(): Promise<JobResult | undefined> {
     for (let checks = 0; checks < CHECKS; checks++) {
       const read = fitsKey(key) && transport.read<EntryBody>("/cache/get", { key }, { signal });
       const body = read && (await read.catch(ifMissing));
-      if (body) return entryOf("cache", key, body);
+      if (body) return resultOf(key, body);
       if (await search.inQueue().catch(ifNoQueue)) return undefined;
       const letter = await search.inDeadLetters().catch(ifNoQueue);
       if (letter) throw new JobFailed(`job ${id} of '${queue}' has failed`, letter.error);
@@ -84,7 +85,12 @@ async function pollKey(transport: Transport, key: string, wait: number, signal?:
       { effect: "none", semaphore: "none", patience, signal },
     )
     .catch(ifMissing);
-  return reply && entryOf("cache", key, reply.body);
+  return reply && resultOf(key, reply.body);
+}
+
+function resultOf(key: string, body: EntryBody): JobResult {
+  const { of, value, index, ttl } = entryOf("cache", key, body);
+  return new JobResult(of, key, value, index, ttl);
 }
 
 function ifNoQueue(error: unknown): undefined {

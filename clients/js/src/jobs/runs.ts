@@ -1,8 +1,10 @@
 // The past runs of a queue with `keepRuns`.
 
+import { JobPayload, type Untyped } from "./data.js";
 import type { JobHeaders } from "../net/tracer.js";
 import type { CallOptions, Transport } from "../net/transport.js";
-import { decode, Payload, type Value } from "../value.js";
+import { failureOf } from "./tries.js";
+import { decode, type Value } from "../value.js";
 
 export interface RunsOptions extends CallOptions {
   /** Only the runs of the job with this id. For those of all jobs, leave it out. */
@@ -30,12 +32,13 @@ type RunBody = Pick<Run, "job" | "outcome" | "attempt" | "consumer" | "error" | 
   bytes: number;
   priority?: number;
   order_key?: string;
+  fair_key?: string;
   headers?: JobHeaders;
   journal?: { step?: string; signal?: string; value?: string; unread?: boolean }[];
 };
 
 /** The record that an attempt has failed, or that a job has left its queue. */
-export class Run extends Payload<Value | undefined> {
+export class Run<Data = Untyped> extends JobPayload<Value | undefined, Data> {
   /** The job's id. */
   readonly job: string;
   readonly outcome: Outcome;
@@ -55,6 +58,7 @@ export class Run extends Payload<Value | undefined> {
   readonly size: number;
   readonly priority: number;
   readonly orderKey: string | undefined;
+  readonly fairKey?: string | undefined;
   readonly headers: JobHeaders;
   /** The newest steps and signals of a job that has left or restarted. */
   readonly journal: RunEntry[];
@@ -74,17 +78,18 @@ export class Run extends Payload<Value | undefined> {
     this.size = body.bytes;
     this.priority = body.priority ?? 0;
     this.orderKey = body.order_key;
+    this.fairKey = body.fair_key;
     this.headers = body.headers ?? {};
     this.journal = (body.journal ?? []).map(({ step, signal, value, unread = false }) => {
-      return { step, signal, error: value && String(JSON.parse(value)), unread };
+      return { step, signal, error: value && failureOf(value).message, unread };
     });
   }
 }
 
-export async function* listRuns(transport: Transport, key: string, options?: RunsOptions) {
+export async function* listRuns<Data>(transport: Transport, key: string, options?: RunsOptions) {
   const query = { key, job: options?.job };
   for await (const body of transport.pages<RunBody>("/queue/runs", query, options)) {
-    yield new Run(body);
+    yield new Run<Data>(body);
   }
 }
 

@@ -1,11 +1,12 @@
 // The requests that send signals.
 
+import { jobValue, type JobValue } from "./data.js";
 import { checkHeaders } from "../headers.js";
 import { toJson } from "../json.js";
 import { CANCEL, checkName } from "./journal.js";
 import type { JobHeaders } from "../net/tracer.js";
 import { warnOnce } from "../options.js";
-import { encode, type Value } from "../value.js";
+import { encode } from "../value.js";
 
 export interface SignalOptions {
   /** The job takes only one signal with the same name and `unique`, such as a webhook's event id. */
@@ -22,16 +23,17 @@ export interface StartOptions {
    * If no job holds the order key, the signal pushes one with this value. Either way, it is read
    * exactly once: a job that would end without it begins again.
    */
-  start?: Value | undefined;
-  /** The job that `start` pushes gets these two. */
+  start?: JobValue | undefined;
+  /** The job that `start` pushes gets these three. */
   priority?: number | undefined;
+  fairKey?: string | undefined;
   headers?: JobHeaders | Headers | undefined;
 }
 
 /** The arguments of a signal from its data on. */
 export type SignalArguments<Options> = [data?: unknown, options?: Options | undefined];
 
-const OPTIONS = ["unique", "optional", "start", "priority", "headers", "signal"];
+const OPTIONS = ["unique", "optional", "start", "priority", "fairKey", "headers", "signal"];
 
 const looksLikeOptions = (data: object) =>
   ["unique", "start"].some((name) => Object.hasOwn(data, name)) &&
@@ -62,9 +64,10 @@ export function checkOrderKey(orderKey: string): string {
 
 /** The fields by which a signal finds or starts its job. */
 export function receiverFields(orderKey: string, options: StartOptions | undefined): object {
-  const { start, priority, headers } = options ?? {};
-  const job = { ...(start !== undefined && encode({ start })), headers: checkHeaders(headers) };
-  return { order_key: checkOrderKey(orderKey), priority, ...job };
+  const { start, priority, fairKey, headers } = options ?? {};
+  const value = start !== undefined && encode({ start: jobValue(start) });
+  const job = { ...value, priority, fair_key: fairKey, headers: checkHeaders(headers) };
+  return { order_key: checkOrderKey(orderKey), ...job };
 }
 
 /** Its time shows whether a cancel has come before the end of a sleep. */
