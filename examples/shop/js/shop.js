@@ -51,11 +51,13 @@ async function serve() {
     const total = BigInt(quantity.text) * BigInt(config.get("cfg/price") ?? 10);
     job.tx.set(`invoice:${id}`, String(total)).add("revenue", total); // commits with the ack
   }
-  const report = async () => console.log(`revenue: ${await db.counter("revenue").get()}`);
+  async function report({ data: { counter } }) {
+    console.log(`${counter}: ${await db.counter(counter).get()}`);
+  }
   await Promise.all([
     invoices.work(bill, { concurrency: 8 }),
     reports.work(report),
-    reports.schedule("report", "* * * * *", "revenue"),
+    reports.schedule("report", "* * * * *", { counter: "revenue" }),
   ]);
 }
 
