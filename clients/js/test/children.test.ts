@@ -100,18 +100,6 @@ test("a past run shows the text of a call's failure", async () => {
   expect(entry?.error).toContain("dead: no courier");
 });
 
-test("a call that an older handler has left open gets no results of a later one", async () => {
-  const db = client();
-  const [parents, kids] = [db.queue("changed"), db.queue("echo")];
-  const id = await parents.push("x");
-  await drain([[parents, (job) => job.call("old", kids, "old")]]);
-  await parents.now([id]);
-  await drain([[parents, (job) => job.call("new", kids, "new")]]);
-  await drain([[kids, (job) => job.text]]);
-  const ended = drain([[parents, (job) => job.call("old", kids, "old")]]);
-  await expect(ended).rejects.toMatchObject({ errors: { old: "lost" } });
-});
-
 test("drain keeps the end of an earlier pause, and of one that a signal wakes", async () => {
   const db = client();
   const [queue, ends] = [db.queue("clock"), [] as string[]];

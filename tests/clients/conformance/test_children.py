@@ -200,6 +200,20 @@ def test_a_copy_of_a_parent_has_lost_its_children_and_leaves_them_alone(api, job
     assert player.next().passes(action) == 1
 
 
+def test_a_call_never_gets_the_results_of_a_later_call(api, jobs, kids):
+    """During a deploy, old and new code take turns."""
+    old = call("price", kids, "in euros")
+    job, player = start(api, jobs, old)
+    jobs("queue.signal", id=job, name="unrelated", data=1)
+    player.next().suspends(new := call("check", kids, "for fraud"))
+    until(lambda: len(api.all_items("kids")) == 1, "the first child is removed", PATIENCE, 0.02)
+    end_child(api, result="0")
+    run = player.next()
+    assert failure_of(run, old) == ({}, {"price": "lost"})
+    run.suspends(sleep("later", 0.01))
+    assert player.next().passes(new) == 0
+
+
 def drain(db, scripts, queues, **options):
     """`scripts` has the actions for each value. Returns how each job has ended, in that order."""
     runs, ends = {}, []
