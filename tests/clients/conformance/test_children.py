@@ -214,6 +214,32 @@ def test_a_call_never_gets_the_results_of_a_later_call(api, jobs, kids):
     assert player.next().passes(new) == 0
 
 
+@pytest.mark.parametrize("result", [None, {"id": 7}])
+def test_a_call_does_not_take_the_result_of_a_step_with_its_name(api, jobs, kids, result):
+    job, player = jobs("queue.push", value="parent"), Player(jobs)
+    run = player.next()
+    run.step("ship", result=result)
+    run.suspends(sleep("until the deploy", 0.01))
+    run = player.next()
+    run.start(call("ship", kids, "parcel"))
+    assert run.outcome().error
+    run.end()
+    assert "between a step and a call" in wait_dead(api, job)["error"]
+
+
+def test_a_step_does_not_take_the_results_of_a_call_with_its_name(api, jobs, kids):
+    job, player = start(api, jobs, action := call("ship", kids, "parcel"))
+    end_child(api, result="7")
+    run = player.next()
+    run.passes(action)
+    run.suspends(sleep("until the deploy", 0.01))
+    run = player.next()
+    run.start(step("ship"))
+    assert run.outcome().error
+    run.end()
+    assert "between a step and a call" in wait_dead(api, job)["error"]
+
+
 def drain(db, scripts, queues, **options):
     """`scripts` has the actions for each value. Returns how each job has ended, in that order."""
     runs, ends = {}, []
