@@ -288,3 +288,14 @@ def test_drain_raises_the_first_error_unless_it_may_retry(db, api, jobs):
     jobs("queue.push", value="2", delay=DAY)
     jobs("queue.pause")
     db.start("drain", fail, queues=[jobs]).result()
+
+
+def test_drain_does_not_end_a_call_with_the_delay_of_a_retry(db, api, jobs, kids):
+    action = call("ship", kids, "a day", timeout=2 * DAY)
+    job, player = start(api, jobs, action)
+    player.stop()
+    jobs("queue.now", ids=[job])
+    lease = expect(api.post("/queue/pop", {"key": "jobs", "lease": 600}), 200).json["id"]
+    expect(api.post("/queue/nack", {"key": "jobs", "id": lease, "delay": 600}), 200)
+    scripts = {"parent": [action], "a day": [sleep("long", DAY)]}
+    assert drain(db, scripts, [jobs, kids])[-1] == ("parent", "done")
