@@ -1,7 +1,7 @@
 // What only this language has of JSON jobs, children and `drain`.
 import { ChildFailed, type Child, type Job } from "insi";
 import { drain } from "insi/testing";
-import { expect, expectTypeOf, test } from "vitest";
+import { expect, expectTypeOf, test, vi } from "vitest";
 
 import { client } from "./helpers.js";
 
@@ -120,4 +120,16 @@ test("drain keeps the end of an earlier pause, and of one that a signal wakes", 
   await queue.push({ days: [45] });
   await drain([[queue, handler]]);
   expect(ends).toEqual(["45", "50", "35+20"]);
+});
+
+test("a result after the ack of a child is reported", async () => {
+  using warn = vi.spyOn(console, "warn").mockReturnValue();
+  const db = client();
+  const [parents, kids] = [db.queue("early"), db.queue("acking")];
+  await parents.push("x");
+  await drain([
+    [parents, (job) => job.call("price", kids, "x")],
+    [kids, (job) => job.ack().then(() => 7)],
+  ]);
+  expect(warn.mock.calls.join()).toContain("lacks its result");
 });

@@ -328,6 +328,15 @@ export class Attempt {
     this.result = value;
   }
 
+  /** Takes what the handler has returned. */
+  offerResult(returned: unknown): void {
+    const isLate = this.#isChild && this.#isSettled && !this.#wasReturned && !this.#ending;
+    if (isLate && this.result === undefined && returned !== undefined) {
+      this.warn("its parent lacks its result; call setResult before the ack");
+    }
+    this.result = returned ?? this.result;
+  }
+
   restart(value: unknown): void {
     this.#checkForAck("restart");
     this.#ending = encode({ restart: jobValue(value) });
