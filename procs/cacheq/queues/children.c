@@ -28,15 +28,24 @@ int children_disown(struct cacheq *cacheq, const struct apply_context *context,
     return error != 0 ? error : batches_hide(cacheq, context->txn, batch);
 }
 
+int children_follow(struct cacheq *cacheq, MDB_txn *txn, const struct queue_item *parent,
+                    struct slice queue)
+{
+    struct batch_view *batch;
+
+    int error = children_find(cacheq, txn, parent, &batch);
+    if (error != 0)
+        return error == E_NOT_FOUND ? 0 : error;
+    return batches_set_then(cacheq, txn, batch, queue);
+}
+
 int children_note_move(struct cacheq *cacheq, const struct apply_context *context,
                        const struct queue_view *target, bool returns, struct queue_item *item)
 {
     struct batch_view *batch;
 
-    int error = children_find(cacheq, context->txn, item, &batch);
-    if (error == 0)
-        error = batches_set_then(cacheq, context->txn, batch, target->key);
-    if (error != 0 && error != E_NOT_FOUND)
+    int error = children_follow(cacheq, context->txn, item, target->key);
+    if (error != 0)
         return error;
     error = children_find_id(cacheq, context->txn, returns ? item->child_of : 0, &batch);
     if (error == 0 && batch->state != BATCH_CANCELLED)

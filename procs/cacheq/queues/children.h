@@ -15,6 +15,10 @@ int children_find(struct cacheq *cacheq, MDB_txn *txn, const struct queue_item *
 int children_disown(struct cacheq *cacheq, const struct apply_context *context,
                     struct batch_view *batch);
 
+/* Tells the batch of a job, if it has one, that the job is in this queue from now on. */
+int children_follow(struct cacheq *cacheq, MDB_txn *txn, const struct queue_item *parent,
+                    struct slice queue);
+
 /* Call for an item that has been moved to this queue, and is in no database yet. The batch of a
  * parent follows it. A child that `returns` as a retried dead letter is open again, if its parent
  * has not deleted the batch; any other is a plain job from now on. */

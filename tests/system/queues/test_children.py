@@ -63,6 +63,18 @@ def test_a_parent_wakes_with_what_each_child_has_left(api, parent):
     expect(api.get_path("/queue/batch/get", key="b"), 404, "NOT_FOUND")
 
 
+def test_a_parent_that_is_a_dead_letter_is_named_and_woken_there(api, parent):
+    call(api, parent, 1)
+    expect(api.post("/queue/move", {"key": "q", "to": "q", "jobs": [parent["job"]]}), 200)
+    expect(api.nack("q", api.pop("q").json["id"], dead=True), 200)
+    child = api.pop("c").json
+    assert shown(api, child["job"], "c")["parent"] == {"queue": "q~dead", "job": parent["job"]}
+    letter = api.pop("q~dead", lease=600).json
+    expect(api.nack("q~dead", letter["id"], delay=600, counts=False), 200)
+    expect(ack(api, child, result="1"), 200)
+    assert expect(api.pop("q~dead", lease=600, wait=10), 200).json["job"] == parent["job"]
+
+
 @pytest.mark.parametrize(
     "end",
     [
