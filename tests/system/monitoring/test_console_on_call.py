@@ -179,6 +179,7 @@ def test_find_takes_a_pasted_key_of_any_kind_on_a_phone(console, api, mail):
     expect(api.push("mail", "later", order_key="4711", delay=600), 200)
     expect(api.push("mail", "named", unique="digest-7"), 200)
     expect(api.push("mail", "fair", fair_key="shop-7"), 200)
+    expect(api.push("mail", "other"), 200)
     console.use_screen(PHONE)
     console.visit("queues", key="mail")
     for text, values in ("-7", ["named", "fair"]), ("4711 ", ["later"]):
