@@ -338,6 +338,18 @@ def test_a_stop_that_ends_the_wait_of_a_commit_is_no_error_for_the_handler(db, a
     assert not steps_of(letter := wait_dead(api, job)) and "In step 'a'" in letter["error"]
 
 
+def test_a_stop_that_ends_the_wait_of_a_sleeps_commit_is_no_error_either(db, api, proxy):
+    jobs, job = begin(db)
+    proxy.always(has("/queue/step"), FULL)
+    player = Player(jobs)
+    run = player.next()
+    run.start(sleep("nap", 100))
+    proxy.wait_for(has("/queue/step"), 2)
+    player.work.start("stop")
+    run.ends_at_stop(player.work)
+    assert not steps_of(wait_dead(api, job))
+
+
 @pytest.mark.long
 @pytest.mark.extra
 def test_the_timeout_ends_the_wait_for_space(db, api, proxy):
