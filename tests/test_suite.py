@@ -5,6 +5,7 @@ import json
 import os
 import re
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -34,7 +35,7 @@ FAULTS = [
 def script(folder, name, *arguments):
     environment = {**os.environ, "PYTHONPATH": str(TESTS / "system"), "PYTEST_PLUGINS": "conftest"}
     return subprocess.run(
-        [TESTS / name, *arguments],
+        [sys.executable, TESTS / name, *arguments],
         cwd=folder,
         env=environment,
         capture_output=True,

@@ -309,7 +309,7 @@ def _(example: Example, api: Client) -> None:
     fill(api, "sync", 429, 404, 200)
     example.start()
     until(lambda: lengths(api, "sync") == (0, 0, 1), "one job is left", 30)
-    (letter,) = api.all_items("sync.dead")
+    (letter,) = api.all_items("sync~dead")
     assert (letter["value"], letter["error"]) == ("404", "no such user")
     assert api.all_items("sync", state="delayed")[0]["attempts"] == 0
 
@@ -414,7 +414,7 @@ def _(example: Example, api: Client) -> None:
 @checks("A batch of jobs with a final step")
 def _(example: Example, api: Client) -> None:
     until(lambda: not api.get_path("/queue/batch/list").data, "the batch is deleted", 30)
-    begin(api, "import 9", seal_after=0.001)  # its producer has died
+    begin(api, "import 9", seal_after=0.001, always=True)  # its producer has died
     assert example.printed(3)[2] == "import 9 was abandoned"
 
 

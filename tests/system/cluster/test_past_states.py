@@ -54,12 +54,13 @@ def test_writes_of_a_deposed_leader_are_never_opened(make_three):
     cluster = make_three(**rescue.HISTORY, **snapshots.SMALL)
     rescue.wait_history(cluster)
     token, deposed = cluster.create_key("shop"), cluster.wait_leader()
-    with closing(deposed.client(token, 1)) as shop:
-        good = expect(shop.set("kept", "yes"), 200).index
+    # The check of an API key may need a majority, and then its write would not reach the log.
+    with closing(deposed.root(1)) as root:
+        good = expect(root.set("kept", "yes"), 200).index
         for node in cluster.followers(deposed):
             node.kill()
         with pytest.raises(Dropped):
-            shop.set("never-committed", "x")
+            root.set("never-committed", "x")
     assert b"never-committed" in Path(wal.segments(deposed)[-1].path).read_bytes()
     deposed.kill()
     for node in cluster.followers(deposed):
@@ -72,9 +73,9 @@ def test_writes_of_a_deposed_leader_are_never_opened(make_three):
         assert rescue.prepare(target.nodes[0], deposed.data, good + 4) == "gap"
     with (
         rescue.rescue_node(cluster, deposed.data, last + 1) as opened,
-        closing(opened.nodes[0].client(token)) as shop,
+        closing(opened.nodes[0].root()) as root,
     ):
-        assert [shop.get(key).status for key in ("kept", "never-committed")] == [200, 404]
+        assert [root.get(key).status for key in ("kept", "never-committed")] == [200, 404]
 
 
 @pytest.mark.extra

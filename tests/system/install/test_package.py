@@ -69,7 +69,7 @@ def test_a_package_is_installed_upgraded_removed_and_purged(machine, tmp_path):
         assert found == "_insic\n"
 
     # An upgrade keeps the administrator's configuration and every acknowledged write.
-    assert "\n  maxMemory: 1GiB " in machine.read(CONFIG)
+    assert "\n  # maxMemory: 1GiB " in machine.read(CONFIG)
     changed = machine.read(CONFIG).replace("requestTimeout: 5s", "requestTimeout: 7s")
     machine.write(CONFIG, changed)
     pid = machine.run("pgrep -x insid")

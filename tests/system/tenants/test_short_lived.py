@@ -200,7 +200,7 @@ def test_streams_and_waits_end_with_their_token_on_an_idle_node(cluster, node):
             Subscriber(node, lasting, "t") as other,
         ):
             waits = [
-                pool.submit(popper.pop, "q", wait=60),
+                pool.submit(popper.pop, "q", wait=60, lease=60),
                 pool.submit(poller.get, "k", after=index, wait=60),
             ]
             assert (socket.wait_closed(), watcher.wait_closed()) == (REVOKED, REVOKED)
