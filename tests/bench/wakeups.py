@@ -30,7 +30,8 @@ BOUNDS = {
     "SET at the leader of three nodes": 28,
     "SET at a single node": 10,
     "GET at a follower": 6,
-    "GET at the leader": 1.2,
+    "GET at the leader": 6,  # it asks a follower
+    "GET at a single node": 1.2,
 }
 IDLE_SECONDS = 0.5
 
@@ -154,7 +155,8 @@ def measure(count, choose, options):
 
 
 def single(cluster):
-    return [("SET at a single node", cluster.nodes[0], True)]
+    node = cluster.nodes[0]
+    return [("SET at a single node", node, True), ("GET at a single node", node, False)]
 
 
 def three(cluster):
