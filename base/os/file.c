@@ -146,8 +146,6 @@ int file_replace(const char *path, struct slice bytes)
     return error != 0 ? error : file_sync_folder_of(path);
 }
 
-/* The kernel grants a write lease only if nobody else has the file open. If somebody opens it
- * meanwhile, the holder gets a signal: SIGURG is ignored, but the usual SIGIO would be fatal. */
 static bool file_copy_data(int from, int to)
 {
     struct stat info;
@@ -176,6 +174,8 @@ int file_copy(const char *from, const char *to)
     return is_copied ? 0 : E_IO;
 }
 
+/* The kernel grants a write lease only if nobody else has the file open. If somebody opens it
+ * meanwhile, the holder gets a signal: SIGURG is ignored, but the usual SIGIO would be fatal. */
 bool file_shrink_unused(const char *path, uint64_t bytes)
 {
     struct stat info;
