@@ -15,6 +15,8 @@ from .proxy import delay, has, hold, relay, reply
 from .test_full import FULL
 from .test_jobs import EFFECT, fill, wait_empty
 
+SHORT_LEASE = 14  # With this one, a pop never shares the request of an ack.
+
 is_pop, is_ack = has("/queue/pop"), has("/queue/ack")
 
 
@@ -35,9 +37,9 @@ async def after_second_pop(connection, request):
 @pytest.mark.parametrize("source", ["queue", "group"])
 def test_the_next_job_is_popped_during_the_ack_and_starts_after_it(db, api, proxy, source):
     if source == "queue":
-        jobs = fill(db, "abc")
+        jobs = fill(db, "abc", lease=SHORT_LEASE)
     else:
-        jobs = db.open("queue", name="jobs", topics=["t"])
+        jobs = db.open("queue", name="jobs", topics=["t"], lease=SHORT_LEASE)
         jobs("queue.create")
         db("tx", calls=[{"op": "publish", "topic": "t", "data": value} for value in "abc"])
     proxy.on(is_ack, after_second_pop)
@@ -58,7 +60,8 @@ def test_a_job_does_not_wait_for_an_ack_that_takes_long(db, api, proxy, fault):
     is_over = threading.Event()
     actions = {"slow": hold(is_over), "no leader": reply(refusal(503, "NO_LEADER")), "full": FULL}
     proxy.always(lambda sent: is_ack(sent) and not is_over.is_set(), actions[fault])
-    jobs = fill(db, "abc", lease=600, max_attempts=1, dead="dead")
+    lease = SHORT_LEASE if fault == "slow" else 600
+    jobs = fill(db, "abc", lease=lease, max_attempts=1, dead="dead")
     work = jobs.start("queue.work", concurrency=1)
     work.next().answer(calls=EFFECT)
     proxy.wait_for(is_given_back)
@@ -70,21 +73,25 @@ def test_a_job_does_not_wait_for_an_ack_that_takes_long(db, api, proxy, fault):
     assert reading.counter(api, "effects") == 1
 
 
-def test_a_waiting_job_starts_after_any_ack(db, api, proxy):
+@pytest.mark.parametrize(("lease", "expected"), [(SHORT_LEASE, "c"), (600, "cd")])
+def test_a_waiting_job_starts_after_any_ack(db, api, proxy, lease, expected):
+    """With a long lease, "c" may be in the response to the ack that is stuck."""
     is_over = threading.Event()
-    work = fill(db, "abc", lease=600).start("queue.work", concurrency=2)
+    work = fill(db, "ab" + expected, lease=lease).start("queue.work", concurrency=2)
     stuck, other = work.take(2)
     proxy.on(is_ack, hold(is_over))
     stuck.answer(calls=EFFECT)
     proxy.wait_for(is_ack)
     other.answer()
-    assert work.next().value == "c"
+    assert work.next().value in expected
     assert reading.counter(api, "effects") == 0
     is_over.set()
 
 
-@pytest.mark.parametrize("failure", ["handler", "transaction"])
-def test_a_job_that_is_retried_at_once_stays_first(db, proxy, failure):
+@pytest.mark.parametrize(
+    ("failure", "lease"), [("handler", 600), ("transaction", SHORT_LEASE), ("transaction", 600)]
+)
+def test_a_job_that_is_retried_at_once_stays_first(db, proxy, failure, lease):
     async def after_the_ack(connection, request):
         answer = await connection.forward(request)
         await asyncio.to_thread(
@@ -93,9 +100,9 @@ def test_a_job_that_is_retried_at_once_stays_first(db, proxy, failure):
         await asyncio.sleep(0.1)
         await connection.respond(request, answer)
 
-    work = fill(db, "ab", lease=600).start("queue.work", concurrency=1, retry_delay=0)
+    work = fill(db, "ab", lease=lease).start("queue.work", concurrency=1, retry_delay=0)
     job = work.next()
-    proxy.on(is_pop, after_the_ack)
+    proxy.on(lambda sent: is_pop(sent) and sent.is_alone, after_the_ack)
     if failure == "handler":
         job.answer(fail="not yet")
     else:
@@ -126,7 +133,7 @@ def test_no_pop_overtakes_a_transaction_that_changes_the_queue(db, proxy, change
 
 @pytest.mark.parametrize("how", ["stop", "close"])
 def test_a_worker_that_ends_gives_back_the_job_that_waits(db, api, proxy, how):
-    work = fill(db, "abc", lease=600).start("queue.work", concurrency=2)
+    work = fill(db, "abc", lease=SHORT_LEASE).start("queue.work", concurrency=2)
     first, second = work.take(2)
     pops = len(proxy.seen(is_served_pop))
     proxy.always(is_ack, hold(second.stopping))
