@@ -302,7 +302,9 @@ def test_the_acks_of_a_worker_are_batched_and_survive_a_lost_answer(db, api, pro
     jam.is_over.set()
     wait_empty(api)
     work.stop()
-    assert all(call.has("/queue/ack") for call in proxy.pipelines[0].calls)
+    assert all(
+        call.has("/queue/ack") or call.has("/queue/pop") for call in proxy.pipelines[0].calls
+    )
     assert reading.counter(api, "effects") == len(asks)
     assert {request.status for request in proxy.seen(has("/queue/ack"))} == {None, 200}
 

@@ -88,7 +88,8 @@ def test_only_the_job_that_kills_its_process_fails(
 
     def note_leases(request, answer):
         if request.call == "/queue/pop" and answer.status == 200:
-            leases.extend(item["id"] for item in json.loads(answer.body)["items"])
+            body = json.loads(answer.body)
+            leases.extend(item["id"] for item in body.get("items", [body]))
         return answer
 
     proxy.change_answer = note_leases

@@ -375,7 +375,9 @@ def crowded(request, answer):
     if request.call != "/queue/pop" or answer.status != 200:
         return answer
     body = json.loads(answer.body)
-    return with_json(answer, body | {"items": [one | {"crowded": True} for one in body["items"]]})
+    for job in body.get("items", [body]):
+        job["crowded"] = True
+    return with_json(answer, body)
 
 
 def test_a_crowded_job_does_not_begin_but_one_that_has_begun_continues(db, api, proxy, driver):
