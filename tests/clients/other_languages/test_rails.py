@@ -15,6 +15,7 @@ def framework():
     return Rails
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize(
     ("steps", "ran", "acked", "error"),
     [
@@ -175,6 +176,7 @@ def test_a_job_that_overtakes_its_sql_commit_is_retried(shop):
     assert (shop.words("ran"), shop.jobs("default.dead")) == (["1"], [])
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize(
     ("rule", "failed", "dead"), [("", 2, 1), ("discard_on ActiveJob::DeserializationError", 0, 0)]
 )
