@@ -18,7 +18,7 @@ SECTIONS = {  # two side by side: the heading of each section, and the title of 
     "Go on three nodes": {
         "set, 512 at a time": "SETs, 512 callers",
         "set, 1 at a time": "SETs, one caller",
-        "get, 512 at a time": "GETs, 512 callers (NATS may be stale)",
+        "get, 512 at a time": "Linearizable GETs, 512 callers",
         "jobs, 512 at a time": "Jobs from push to ack, 512 callers",
     },
     "Python and TypeScript on one node": {

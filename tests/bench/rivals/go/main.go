@@ -1,11 +1,11 @@
 // Peers puts the same load on INSI, etcd, NATS or Redis, each through its own Go library.
 //
-//	peers insi|insi-fixed|etcd|nats|redis get|set|large|jobs|cache|add SECONDS CALLERS ENDPOINT...
+//	peers insi|insi-fixed|etcd|nats|redis get|stale|set|large|jobs|cache|add SECONDS CALLERS ENDPOINT...
 //
 // It prints the rate, its own microseconds of processor time for each call, and the number of all calls.
 // Each caller waits for the result of a call before the next. For jobs it pushes one, and waits
 // until a worker's ack is confirmed. The mode large sets values of 100 KB. Only INSI has the modes
-// cache and add, which set cache entries and add to counters.
+// cache and add, which set cache entries and add to counters. The mode stale allows stale reads.
 // With insi-fixed, the client does not follow the leader. Programs with the same file in
 // BENCH_LOCK connect at the same time, and then measure in turn.
 package main
@@ -36,6 +36,8 @@ var ctx = context.Background()
 type system struct {
 	get func(key string) ([]byte, error)
 	set func(key string, value []byte) error
+	// staleGet is nil for a system whose reads are never stale.
+	staleGet func(key string) ([]byte, error)
 	// These two are nil except for INSI.
 	cacheSet func(key string, value []byte) error
 	add      func(key string) error
@@ -52,7 +54,7 @@ func main() {
 		"redis":      connectRedis,
 	}
 	if len(os.Args) < 6 || connect[os.Args[1]] == nil {
-		log.Fatal("usage: peers insi|insi-fixed|etcd|nats|redis get|set|large|jobs|cache|add SECONDS CALLERS ENDPOINT...")
+		log.Fatal("usage: peers insi|insi-fixed|etcd|nats|redis get|stale|set|large|jobs|cache|add SECONDS CALLERS ENDPOINT...")
 	}
 	length, callers := must(time.ParseDuration(os.Args[3]+"s")), must(strconv.Atoi(os.Args[4]))
 	connected := connect[os.Args[1]](os.Args[5:])
@@ -84,6 +86,9 @@ func (s system) prepare(mode string, callers int) func(caller int, number int64)
 		return func(_ int, number int64) { check(s.cacheSet(keys[number%keyCount], value)) }
 	case mode == "add" && s.add != nil:
 		return func(_ int, number int64) { check(s.add(keys[number%keyCount])) }
+	case mode == "stale" && s.staleGet != nil:
+		s.get = s.staleGet
+		fallthrough
 	case mode == "get":
 		together(50, func(first int) {
 			for i := first; i < keyCount; i += 50 {

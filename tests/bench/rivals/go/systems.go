@@ -40,6 +40,10 @@ func connectINSI(endpoints []string, followLeader bool) system {
 			entry, err := db.Get(ctx, key)
 			return entry.Value, err
 		},
+		staleGet: func(key string) ([]byte, error) {
+			entry, err := db.Stale().Get(ctx, key)
+			return entry.Value, err
+		},
 		set: func(key string, value []byte) error { _, err := db.Set(ctx, key, value); return err },
 		cacheSet: func(key string, value []byte) error {
 			_, err := db.Cache().Set(ctx, key, value, time.Hour)
@@ -97,15 +101,17 @@ func create[C, T any](call func(context.Context, C) (T, error), config C) T {
 func connectNATS(endpoints []string) system {
 	js := must(jetstream.New(must(nats.Connect(strings.Join(endpoints, ","), nats.DontRandomize()))))
 	bucket := create(js.CreateKeyValue, jetstream.KeyValueConfig{Bucket: "values", Replicas: 3})
+	get := func(key string) ([]byte, error) {
+		entry, err := bucket.Get(ctx, key)
+		if err != nil {
+			return nil, err
+		}
+		return entry.Value(), nil
+	}
 	return system{
-		get: func(key string) ([]byte, error) {
-			entry, err := bucket.Get(ctx, key)
-			if err != nil {
-				return nil, err
-			}
-			return entry.Value(), nil
-		},
-		set: func(key string, value []byte) error { _, err := bucket.Put(ctx, key, value); return err },
+		get:      get,
+		staleGet: get,
+		set:      func(key string, value []byte) error { _, err := bucket.Put(ctx, key, value); return err },
 		work: func(_ int, done func([]byte)) func([]byte) error {
 			stream := create(js.CreateOrUpdateStream, jetstream.StreamConfig{Name: "jobs", Replicas: 3,
 				Retention: jetstream.WorkQueuePolicy})
