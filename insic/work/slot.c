@@ -34,6 +34,7 @@ struct work_pool {            /* in memory that all slots share */
     _Atomic uint64_t problem; /* a hash of the error_type that was reported last; 0: none */
     _Atomic unsigned running; /* slots that have a job */
     _Atomic unsigned awake;   /* in a burst: slots that do not rest after an empty pop */
+    _Atomic unsigned idle;    /* slots whose last pop has found no job */
     _Atomic bool was_served;  /* the client of any slot */
     struct failures failures; /* of a burst */
 };
@@ -122,33 +123,53 @@ static int work_learn_lease(struct work *work, json_t **refusal)
     return error;
 }
 
+static json_t *work_pop_fields(const struct work *work)
+{
+    return json_pack("{s:s, s:s, s:o}", "key", work->queue, "consumer", work->consumer, "lease",
+                     command_seconds(work->lease.ttl_ms));
+}
+
+static void work_begin_lease(struct work *work, uint64_t sent_ms)
+{
+    lease_begin(&work->lease, sent_ms,
+                json_pack("{s:s, s:s?, s:o}", "key", work->queue, "id", work_text(work, "id"),
+                          "lease", command_seconds(work->lease.ttl_ms)));
+}
+
+static void work_set_idle(struct work *work, bool is_idle)
+{
+    if (is_idle && !work->is_idle)
+        atomic_fetch_add(&work->pool->idle, 1);
+    else if (!is_idle && work->is_idle)
+        atomic_fetch_sub(&work->pool->idle, 1);
+    work->is_idle = is_idle;
+}
+
 static int work_pop(struct work *work, json_t **refusal)
 {
     int error = clock_boot_ms() >= work->settings_until_ms ? work_learn_lease(work, refusal) : 0;
     if (error != 0)
         return error;
-    uint64_t sent_ms = clock_boot_ms(), ttl_ms = work->lease.ttl_ms;
+    uint64_t sent_ms = clock_boot_ms();
     /* Idle consumers end their waits at whole seconds, so that their log entries share a sync. */
     uint64_t wait_ms = WORK_WAIT_MS - clock_wall_ms() % 1000;
     if (work->is_burst)
         wait_ms = work->is_limited ? WORK_TURN_MS : 0;
-    const struct call call = {
-        .path = "/queue/pop",
-        .body = json_pack("{s:s, s:s, s:o, s:o}", "key", work->queue, "consumer", work->consumer,
-                          "lease", command_seconds(ttl_ms), "wait", command_seconds(wait_ms)),
-        .hold_ms = wait_ms,
-        .is_leased = true,
-        .refusal = refusal};
+    const struct call call = {.path = "/queue/pop",
+                              .body = work_pop_fields(work),
+                              .hold_ms = wait_ms,
+                              .is_leased = true,
+                              .refusal = refusal};
+    json_object_set_new(call.body, "wait", command_seconds(wait_ms));
     error = client_call(work->client, &call, &work->job);
+    work_set_idle(work, error != 0);
     if (client_refusal_is(*refusal, "QUEUE_NOT_FOUND"))
         work->settings_until_ms = 0;
     const char *reason = json_string_value(json_object_get(*refusal, "reason"));
     if (error != 0)
         work->is_limited = reason && strcmp(reason, "rate_limit") == 0;
     if (error == 0)
-        lease_begin(&work->lease, sent_ms,
-                    json_pack("{s:s, s:s?, s:o}", "key", work->queue, "id", work_text(work, "id"),
-                              "lease", command_seconds(ttl_ms)));
+        work_begin_lease(work, sent_ms);
     return error;
 }
 
@@ -308,6 +329,7 @@ static void work_pause_settling(struct work *work, uint64_t failures, bool keeps
 struct work_settlement { /* an ack or a nack */
     struct call call;    /* its body is borrowed */
     bool is_ack;
+    bool takes_pop;         /* along, in its first attempt */
     bool is_done;           /* a node has accepted it */
     bool has_calls;         /* the user has added fields to the ack, or calls after it */
     uint64_t full_until_ms; /* boot time until which they wait for space; 0: they have not waited */
@@ -343,7 +365,11 @@ static int work_try_settling(struct work *work, struct work_settlement *settleme
     struct call call = settlement->call;
     call.refusal = &refusal;
     json_incref(call.body);
-    int error = client_call(work->client, &call, &answer);
+    const bool is_acked =
+        settlement->takes_pop &&
+        successor_pop_with(&work->successor, work->client, &call, work_pop_fields(work));
+    settlement->takes_pop = false;
+    int error = is_acked ? 0 : client_call(work->client, &call, &answer);
     if (work_is_aborted(work, settlement, refusal))
         error = E_ABORTED;
     else if (client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
@@ -351,6 +377,10 @@ static int work_try_settling(struct work *work, struct work_settlement *settleme
     settlement->is_done = error == 0;
     bool is_decided = error == 0 || error == E_CONFLICT || error == E_ABORTED;
     *out_continues = !is_decided && work_report(work, error, refusal);
+    if (error == 0 || refusal)
+        successor_recover(&work->successor, work->client);
+    if (error != 0) /* the next job must neither wait for this ack, nor overtake a retry */
+        successor_give_back(&work->successor, work->client, work->queue);
     json_decref(answer);
     json_decref(refusal);
     return error;
@@ -373,6 +403,7 @@ static int work_settle(struct work *work, struct work_settlement *settlement)
         work_pause_settling(work, failures,
                             settlement->has_calls || (settlement->is_ack && error == E_BUSY));
     }
+    successor_give_up(&work->successor);
     if (error == E_ABORTED || (is_blocked && settlement->has_calls))
         return E_ABORTED;
     if (is_blocked)
@@ -401,6 +432,25 @@ static void work_encode_commit(json_t *ack, struct slice calls, struct buf *body
     CHECK(buf_append_text(body, "]}") == 0);
 }
 
+/* Whether the queue may have a backlog, and a pop without a wait is safe. */
+static bool work_may_pop_with_ack(const struct work *work)
+{
+    const uint64_t now_ms = clock_boot_ms();
+    return !child_is_stopping() && atomic_load(&work->pool->idle) == 0 &&
+           work->lease.ttl_ms >= SUCCESSOR_LEASE_MIN_MS && now_ms < work->settings_until_ms &&
+           now_ms + SUCCESSOR_TIMEOUT_MS < atomic_load(&work->lease.end_ms) &&
+           now_ms >= work->successor.alone_until_ms;
+}
+
+/* Whether an ack may change which job is next. */
+static bool work_changes_queue(const struct work *work, const json_t *fields, struct slice calls)
+{
+    char name[LIMIT_KEY_BYTES + 3];
+    snprintf(name, sizeof(name), "\"%s\"", work->queue);
+    return json_object_get(fields, "restart") ||
+           (calls.len > 0 && memmem(calls.data, calls.len, name, strlen(name)));
+}
+
 int work_commit(struct work *work, json_t *fields, struct slice calls, char *problem,
                 size_t problem_bytes)
 {
@@ -413,12 +463,14 @@ int work_commit(struct work *work, json_t *fields, struct slice calls, char *pro
         json_object_set_new(fields, "result", json_string("null"));
     work_name_lease(work, fields);
     buf_init(&text, CLIENT_BODY_BYTES_MAX);
-    if (calls.len > 0) {
+    if (calls.len > 0)
         work_encode_commit(fields, calls, &text);
-        settlement.call = (struct call){.path = "/transaction", .text = &text};
-    } else {
-        settlement.call = (struct call){.path = "/queue/ack", .body = fields};
-    }
+    else
+        value_append_json(&text, fields);
+    settlement.call =
+        (struct call){.path = calls.len > 0 ? "/transaction" : "/queue/ack", .text = &text};
+    settlement.takes_pop = text.len <= CLIENT_BATCH_BYTES && work_may_pop_with_ack(work) &&
+                           !work_changes_queue(work, fields, calls);
     int error = work_settle(work, &settlement);
     if (settlement.is_done)
         work_note_end(work, false);
@@ -490,7 +542,7 @@ void work_report_failure(const struct work *work, const char *cause)
 static void *work_run_take(void *arg)
 {
     struct work *work = arg;
-    work->error = work_await_job(work);
+    work->error = work->job ? 0 : work_await_job(work);
     work_name_subject(work);
     if (work->job &&
         (!work_text(work, "id") || !work_text(work, "job") || !work_text(work, "value")))
@@ -521,10 +573,10 @@ static int work_take(struct work *work)
     return work->error;
 }
 
-/* An ack would leave the part's marker, and the final job would then count the part as failed. */
-static int work_refuse_part(struct work *work)
+/* An ack would leave a part's marker, and the final job would then count the part as failed. */
+static int work_refuse_fan_out(struct work *work)
 {
-    json_t *error = json_string("the job is a part of a fan_out, which 2.0.0 does not run; let all "
+    json_t *error = json_string("the job belongs to a fan_out, which 2.0.0 does not run; let all "
                                 "fan-outs end with workers of 1.3.0, and replace them by batches");
     work_report_failure(work, json_string_value(error));
     const int result = work_nack_dead(work, error);
@@ -538,9 +590,11 @@ static int work_deliver(struct work *work, const struct work_delivery *delivery)
         return 0;
     atomic_fetch_add(&work->pool->running, 1);
     work->has_noted_end = false;
-    const bool is_part = json_object_get(json_object_get(work->job, "headers"), "insi-part");
+    const json_t *headers = json_object_get(work->job, "headers");
+    const bool is_fan_out =
+        json_object_get(headers, "insi-part") || json_object_get(headers, "insi-parts");
     int error = child_is_stopping() ? work_give_back(work, 0)
-                : is_part           ? work_refuse_part(work)
+                : is_fan_out        ? work_refuse_fan_out(work)
                                     : delivery->deliver(delivery->arg);
     work_note_end(work, true);
     atomic_fetch_sub(&work->pool->running, 1);
@@ -564,9 +618,15 @@ int work_serve(struct work *work, const struct work_delivery *delivery)
     child_split_pool(work->slots);
     int error = 0;
     while (error == 0 && !work->has_ended_burst) {
-        error = delivery->prepare(delivery->arg);
-        if (error != 0 || child_is_stopping())
-            break;
+        if (work->successor.job) {
+            work->job = work->successor.job;
+            work->successor.job = nullptr;
+            work_begin_lease(work, work->successor.sent_ms);
+        } else {
+            error = delivery->prepare(delivery->arg);
+            if (error != 0 || child_is_stopping())
+                break;
+        }
         error = work_take(work);
         if (error == 0 && work->job)
             error = work_deliver(work, delivery);

@@ -8,6 +8,7 @@
 #define INSI_INSIC_WORK_SLOT_H
 
 #include "insic/child/lease.h"
+#include "insic/work/successor.h"
 
 #define WORK_NAME_BYTES 128
 
@@ -28,6 +29,8 @@ struct work { /* one slot; zeroed before first use */
 
     /* private to slot.c */
     struct work_pool *pool;
+    struct successor successor;
+    bool is_idle;               /* its last pop has found no job */
     uint64_t settings_until_ms; /* boot time until which the lease counts as that of the queue */
     bool is_limited;            /* the last empty pop was due to a rate limit */
     int error;                  /* the result of the thread that takes a job */
@@ -39,7 +42,8 @@ struct work { /* one slot; zeroed before first use */
 /* Both functions return 0, or what ends the slot: an error that they have reported, or minus an
  * exit status. */
 struct work_delivery {
-    int (*prepare)(void *arg); /* returns when the slot may take a job, or insic stops */
+    /* Returns when the slot may take a job, or insic stops. After an ack it may do so at once. */
+    int (*prepare)(void *arg);
     int (*deliver)(void *arg); /* renews the lease while the job runs, and settles it */
     void *arg;
 };

@@ -72,7 +72,8 @@ def kill_with_descendants(root):
 
 
 class Script(FakeServer):
-    """Gives each path its answers in turn. After them pops wait, and other calls succeed."""
+    """Gives each path its answers in turn. After them pops wait, and other calls succeed. No
+    call of a pipeline succeeds, so each ack comes alone."""
 
     def __init__(self, insic, settings=(), **answers):
         super().__init__(respond=self._respond)
@@ -86,6 +87,8 @@ class Script(FakeServer):
 
     def _respond(self, asked):
         name = self._name(asked)
+        if name == "pipeline":
+            return answer(results=[{"status": 429}] * 2)
         left = self.left.get(name)
         response = left.pop(0) if left else HANG if name == "pop" else OK
         return response() if callable(response) else response
@@ -560,9 +563,10 @@ def test_wrong_usage_pops_nothing(insic, words):
     assert not server.asked
 
 
-def test_a_part_of_a_fan_out_becomes_a_dead_letter_without_running(work, api, insic):
+@pytest.mark.parametrize("header", ["insi-part", "insi-parts"])
+def test_a_job_of_a_fan_out_becomes_a_dead_letter_without_running(work, api, insic, header):
     fill(api)
-    expect(api.push("q", "part", headers={"insi-part": "1"}), 200)
+    expect(api.push("q", "part", headers={header: "1"}), 200)
     with work("touch ran", "--burst") as running:
         assert "replace them by batches" in running.end().error
     (letter,) = api.all_items("q~dead")
