@@ -1,12 +1,15 @@
 """A node can go back to its earlier release until the level rises, and is refused afterwards."""
 
 import shutil
+import zlib
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 from sagas import Sagas
 from upgrading import LAST, LEVEL, SMALL, SUPPORTED, TOO_OLD, Contents, cut_log, expect_stop
 
-from harness import binaries, wal
+from harness import binaries, journals, wal
 from harness.client import expect
 from harness.nemesis import wipe
 from harness.wait import until
@@ -76,21 +79,53 @@ def test_a_node_moves_and_then_gets_a_new_disk(make_old, number):
         contents.check(node)
 
 
-@pytest.mark.parametrize("release", with_last_in_gate(LOWER))
-def test_an_upgraded_node_does_not_start_with_the_old_release(make_old, release):
-    upgrade = make_old(1, release=release, **SMALL)
+def stored(node):
+    """A checksum for each file of the log and the snapshots."""
+    paths = [path for name in ("log", "snapshots") for path in Path(node.data, name).rglob("*")]
+    return {path: zlib.crc32(path.read_bytes()) for path in paths if path.is_file()}
+
+
+def use_new_databases(client):
+    """Returns a job with a sealed journal and a fair key. An old worker knows of neither."""
+    expect(client.queue_new("q", lease=600, fair_max_leased=1), 200)
+    for value in "first", "second":
+        expect(client.push("q", value, fair_key="f"), 200)
+    lease = expect(client.pop("q"), 200).json
+    for name in "ab":
+        expect(journals.step(client, lease, name, "1" * 20_000), 200)
+    return journals.shown(client, lease["job"])
+
+
+@pytest.mark.parametrize(
+    ("count", "release"),
+    [pytest.param(1, one, marks=[pytest.mark.gate] * (one is LAST)) for one in LOWER]
+    + [(3, one) for one in LOWER[-1:]],
+)
+def test_an_upgraded_node_does_not_start_with_the_old_release(make_old, count, release):
+    """That leaves the log and the snapshots as they are, also if peers could replace them."""
+    upgrade = make_old(count, release=release, **SMALL)
     contents, node = Contents(upgrade.cluster), upgrade.nodes[0]
     upgrade.finish()
     raised = int(upgrade.raises()[node.id][0].fields["since_index"])
-    upgrade.cluster.allow(*TOO_OLD)
+    with closing(node.client(contents.other)) as client:
+        job = use_new_databases(client)
+    # The old cacheq leaves those databases out of its checksum, so it sets its map aside.
+    upgrade.cluster.allow(*TOO_OLD, "process=cacheq event=map_check_failed")
     for has_snapshot in False, True:
         if has_snapshot:
             cut_log(node, contents.token, raised)
+        expect_stop(node)
+        before = stored(node)
         upgrade.install(node, release.insid, wait=False)
         assert node.wait_exit() != 0
         assert "version mismatch" in node.log.text()[node.started_at :]
+        assert stored(node) == before
         upgrade.install(node)
         contents.check(node)
+        with closing(node.client(contents.other)) as client:
+            assert journals.shown(client, job["job"])["journal"] == job["journal"]
+            assert expect(client.pop("q"), 404).json["reason"] == "fair_limit"
+        upgrade.cluster.wait_equal()
 
 
 @pytest.mark.parametrize("release", LOWER[-1:])
