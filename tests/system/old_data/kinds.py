@@ -7,6 +7,7 @@ of `write` needs a new kind, or a higher level: the samples that exist are never
 A check names only the fields that it is about, so responses may grow.
 """
 
+import math
 from contextlib import closing
 
 from harness import batches, journals, merged, runs
@@ -34,7 +35,7 @@ def transact(api, *calls):
 
 
 class Kind:
-    since = 0  # the first level that has it
+    since, last = 0, math.inf  # the first and the last level that has it
 
     def __init__(self, node, api, level):
         self.node, self.api, self.level = node, api, level
@@ -90,7 +91,7 @@ class Values(Kind):
 
 
 class Counters(Kind):
-    """An add that is not exact stops at 0, also in a transaction."""
+    """An add that is not exact stops at 0. Before level 13, a transaction's adds are not exact."""
 
     def write(self):
         api = self.api
@@ -100,7 +101,8 @@ class Counters(Kind):
         if self.level >= 1:
             expect(api.atomic_add("n", -43, exact=True), 409)
         if self.level >= 2:
-            adds = [("/atomic/add", {"key": key, "delta": -2}) for key in ("n", "floor")]
+            add = {"delta": -2} | ({"exact": False} if self.level >= 13 else {})
+            adds = [("/atomic/add", add | {"key": key}) for key in ("n", "floor")]
             ok(transact(api, *adds, ("/atomic/add", {"key": "n", "delta": 2})))
 
     def check(self, _):
@@ -122,6 +124,13 @@ class Cache(Kind):
             ok(api.post("/cache/touch", {"key": "visits", "ttl": 2 * HOUR}))
         if self.level >= 4:
             ok(api.post("/cache/set", {"key": "x", "value": "", "ttl": HOUR, "evict": True}))
+        if self.level >= 13:
+            ok(api.post("/cache/cas", {"key": "x", "old_value": "", "new_value": "swapped"}))
+            ok(
+                api.post(
+                    "/cache/set", {"key": "page", "value": "text", "ttl": HOUR, "follow_up": True}
+                )
+            )
 
     def check(self, _):
         keys = ["page", *["visits"] * (self.level >= 1), *["x"] * (self.level >= 4)]
@@ -131,6 +140,11 @@ class Cache(Kind):
         if self.level >= 1:
             visits = ok(self.api.cache_get("visits"))
             assert visits["data"] == "5" and (visits["ttl"] > HOUR) == (self.level >= 3)
+        if self.level >= 13:
+            swapped = ok(self.api.cache_get("x"))
+            assert (swapped["data"], swapped["evict"]) == ("swapped", True) and swapped[
+                "ttl"
+            ] <= HOUR
 
 
 class Events(Kind):
@@ -226,7 +240,7 @@ class Leniency(Kind):
     """Without `dead`, an old job may fail for ever, and an expired one is dropped. An ack counts
     although it follows a nack."""
 
-    since = 1
+    since, last = 1, 12
 
     def prepare(self):
         ok(self.api.queue_new("lenient", lease=HOUR))
@@ -254,6 +268,36 @@ class Leniency(Kind):
         [job] = self.api.all_items("lenient")
         has(job, value="stubborn", attempts=27)
         assert self.values("lenient", "delayed") == []
+
+
+class Strictness(Kind):
+    """A job that keeps failing goes to the default dead-letter queue, a nack is final, and a pop
+    that counts needs a lease."""
+
+    since = 13
+
+    def prepare(self):
+        ok(self.api.queue_new("strict", lease=HOUR))
+        ok(self.api.push("strict", "stubborn"))
+
+    def write(self):
+        api = self.api
+        for _ in range(25):
+            ok(api.nack("strict", ok(api.pop("strict"))["id"]))
+        ok(api.nack("strict", self.take("strict", "failed")["id"], dead=True))
+        nacked = self.take("strict", "nacked")["id"]
+        ok(api.nack("strict", nacked, delay=HOUR))
+        expect(api.ack("strict", nacked), 409, "LEASE_LOST")
+        ok(api.queue_new("strict/plain"))
+        ok(api.push("strict/plain", "kept"))
+        expect(api.pop("strict/plain", count=2), 400)
+        return nacked
+
+    def check(self, nacked):
+        assert self.values("strict~dead") == ["stubborn", "failed"]
+        assert self.values("strict/plain") == ["kept"]
+        expect(self.api.ack("strict", nacked), 409, "LEASE_LOST")
+        assert self.values("strict", "delayed") == ["nacked"]
 
 
 class Retries(Kind):
@@ -301,7 +345,8 @@ class Keys(Kind):
             ok(root.revoke_key(tokens["revoked"]))
         tokens["alias"] = ok(self.api.get_path("/alias/set"))["alias"]
         if self.level >= 7:
-            signed = self.api.post("/token", {"expires_in": HOUR, "rights": ["read"]})
+            whole = {"all": True} if self.level >= 13 else {}
+            signed = self.api.post("/token", {"expires_in": HOUR, "rights": ["read"]} | whole)
             tokens["signed"] = ok(signed)["token"]
         return tokens
 
@@ -357,6 +402,9 @@ class Groups(Kind):
     def write(self):
         for topic in "replaced", "orders":
             ok(self.api.queue_new("group", topics=[topic]))
+        if self.level >= 13:
+            ok(self.api.queue_new("group", topics=["added"], remove_topics=["replaced"]))
+            expect(self.api.queue_new("group", topics=list("abcdefghijklmno")), 400)
         event = {"topic": "orders", "data": 1} | ({"headers": HEADERS} if self.level >= 8 else {})
         ok(self.api.post("/events", event))
 
@@ -364,6 +412,8 @@ class Groups(Kind):
         for topic in "replaced", "orders":
             ok(self.api.publish(topic, 2))
         first, _second = self.api.all_items("group")
+        [group] = ok(self.api.get_path("/queue/list", prefix="group"))["data"]
+        assert sorted(group["topics"]) == [*["added"] * (self.level >= 13), "orders"]
         assert first.get("headers") == (HEADERS if self.level >= 8 else None)
 
 
@@ -434,23 +484,24 @@ class Bounds(Kind):
 
 
 class Batches(Kind):
-    """A final job is ready however its batch has ended, also if it ends only now."""
+    """A final job is ready however its batch has ended, also if it ends only now. From level 13
+    on, that takes `always`."""
 
     since = 10
 
     def write(self):
-        api = self.api
+        api, always = self.api, {"always": True} if self.level >= 13 else {}
         ok(api.queue_new("parts", lease=HOUR, max_attempts=1, dead="parts/dead"))
         ok(api.queue_new("finals", lease=HOUR))
         for batch in "good", "failed", "cancelled", "open":
-            batches.begin(api, batch, "finals")
+            batches.begin(api, batch, "finals", **always)
             ok(api.ack("parts", self.take("parts", "done", batch=batch)["id"]))
         ok(api.nack("parts", self.take("parts", "bad", batch="failed")["id"], error="broken"))
         held = self.take("parts", "held", batch="open")["id"]
         for batch in "good", "failed", "open":
             ok(batches.write(api, "seal", batch))
         ok(batches.write(api, "cancel", "cancelled"))
-        batches.begin(api, "abandoned", "finals", seal_after=1)
+        batches.begin(api, "abandoned", "finals", seal_after=1, **always)
         until(lambda: len(self.values("finals")) == 4, "the batch is abandoned")
         return held
 
@@ -465,6 +516,27 @@ class Batches(Kind):
         assert len(self.values("finals")) == 4
         ok(api.nack("parts", held))
         until(lambda: len(self.values("finals")) == 5, "the open batch ends")
+
+
+class IncompleteBatches(Kind):
+    """Without `always`, their final jobs are dead letters, also if a batch ends only now."""
+
+    since = 13
+
+    def write(self):
+        ok(self.api.queue_new("halves", lease=HOUR))
+        held = {}
+        for batch in "broken", "breaking":
+            batches.begin(self.api, batch, "wholes")
+            held[batch] = self.take("halves", "half", batch=batch)["id"]
+            ok(batches.write(self.api, "seal", batch))
+        ok(self.api.nack("halves", held["broken"], dead=True))
+        return held["breaking"]
+
+    def check(self, held):
+        ok(self.api.nack("halves", held, dead=True))
+        letters = [(one["value"], one["error"]) for one in self.api.all_items("wholes~dead")]
+        assert letters == [("broken", "batch: 1 failed"), ("breaking", "batch: 1 failed")]
 
 
 class Runs(Kind):
@@ -535,9 +607,10 @@ class Merged(Kind):
         merged.indexes(self.merge(pushes, "1" * 16))
         writes = [
             merged.call("/setnx", key="a", value="refused"),
-            merged.call("/set", key="a", value="withdrawn") | {"withdrawn": True},
             merged.call("/bump", key="bumped", value=0),
         ]
+        if self.level == 12:
+            writes.insert(1, merged.call("/set", key="a", value="withdrawn") | {"withdrawn": True})
         return ok(self.merge(writes, "2" * 16)[-1])["index"]
 
     def merge(self, calls, name):
@@ -550,13 +623,155 @@ class Merged(Kind):
         has(ok(self.api.get("bumped")), index=index)
 
 
+class LinkedWrites(Kind):
+    """Each call of an ordered pipeline has its slot, and a write has ended one that was given up."""
+
+    since = 13
+    GIVEN_UP = "/set", {"key": "a", "value": "late"}, 1, "3" * 16
+
+    def push(self, *queues, name):
+        pushes = [merged.call("/queue/push", key=key, value=str(n)) for n, key in enumerate(queues)]
+        return merged.merge(self.api, pushes, name=name * 16, ordered=True)
+
+    def write(self):
+        ok(self.api.queue_new("linked"))
+        expect(self.push("missing", "linked", name="4")[1], 409, "SKIPPED")
+        ending = merged.call("/delete", key="none") | {"ends": f"/set {self.GIVEN_UP[-1]}:1"}
+        merged.indexes(merged.merge(self.api, [ending], name="5" * 16))
+        return merged.indexes(self.push("linked", "linked", name="6"))
+
+    def check(self, indexes):
+        assert merged.indexes(self.push("linked", "linked", name="6")) == indexes
+        assert self.values("linked") == ["0", "1"]
+        expect(send(self.api, *self.GIVEN_UP), 422, "KEY_REUSED")
+
+
+class LongJournals(Kind):
+    """Two jobs have sealed journals. One of them has ended, and its run has the summary."""
+
+    since = 13
+    STEPS = tuple({"step": f"part {n}", "value": str(n) * 9000} for n in range(1, 6))
+
+    def write(self):
+        api = self.api
+        ok(api.queue_new("long", lease=HOUR, keep_runs=HOUR))
+        ended, running = leases = [self.take("long", value) for value in ("ended", "running")]
+        for lease in leases:
+            ok(journals.signal(api, lease["job"], key="long", unique="once"))
+            for one in self.STEPS:
+                ok(journals.step(api, lease, one["step"], one["value"]))
+        ok(journals.ack(api, ended))
+        return running
+
+    def check(self, running):
+        api = self.api
+        expect(journals.step(api, running, "part 1"), 409, "CONFLICT")
+        ok(journals.signal(api, running["job"], key="long", unique="once"))
+        signal, *steps = journals.shown(api, running["job"], "long")["journal"]
+        assert (signal["signal"], *steps) == ("go", *self.STEPS)
+        [run] = runs.runs(api, "long")
+        signal, *steps = run["journal"]
+        has(signal, signal="go", unread=True)
+        assert [one["step"] for one in steps] == [one["step"] for one in self.STEPS]
+
+
+class Messages(Kind):
+    """Signals have started two jobs. One has restarted with an unread message, and one is dead."""
+
+    since = 13
+
+    def send(self, order_key, value, **fields):
+        return ok(journals.signal_by_key(self.api, order_key, value=value, key="inbox", **fields))
+
+    def write(self):
+        api = self.api
+        ok(api.queue_new("inbox", lease=HOUR, keep_runs=HOUR))
+        dead = self.send("died", "1", start="first")["job"]
+        ok(api.nack("inbox", ok(api.pop("inbox"))["id"], dead=True))
+        self.send("nobody", "1", optional=True)
+        self.send("chat", "1", start="first")
+        lease = ok(api.pop("inbox"))
+        self.send("chat", "2", start="first")
+        expect(journals.ack(api, lease, taken=[0], all_read=True), 409, "CONFLICT")
+        ok(journals.ack(api, lease, taken=[0], restart="second"))
+        return dead, lease["job"]
+
+    def check(self, jobs):
+        api, (dead, chat) = self.api, jobs
+        has(self.send("died", "2"), job=dead)
+        assert runs.story(api, "inbox", chat) == ["restarted"]
+        lease = ok(api.pop("inbox"))
+        has(
+            lease, job=chat, value="second", journal=[{"signal": "go", "value": "2", "start": True}]
+        )
+        self.send("chat", "3", start="other")
+        ok(journals.ack(api, lease, taken=[0]))
+        has(ok(api.pop("inbox")), job=chat, value="first")
+
+
+class FairKeys(Kind):
+    """One key has its only lease, one has used up its rate, and one may go on."""
+
+    since = 13
+
+    def write(self):
+        api, limits = self.api, {"fair_max_leased": 1, "fair_rate_limit": 2, "fair_rate_per": HOUR}
+        ok(api.queue_new("fair", lease=HOUR, keep_runs=HOUR, **limits))
+        held = self.take("fair", "held", fair_key="busy")["id"]
+        for _ in range(2):
+            ok(api.ack("fair", self.take("fair", "done", fair_key="hasty")["id"]))
+        for key in "busy", "hasty", "free":
+            ok(api.push("fair", key, fair_key=key))
+        return held
+
+    def check(self, held):
+        api = self.api
+        assert [run["fair_key"] for run in runs.runs(api, "fair")] == ["hasty"] * 2
+        has(ok(api.pop("fair")), value="free", fair_key="free")
+        has(expect(api.pop("fair"), 404).json, reason="fair_limit")
+        ok(api.ack("fair", held))
+        has(ok(api.pop("fair")), value="busy")
+
+
+class Children(Kind):
+    """A parent waits for three children: one has a result, one is dead, and one still runs."""
+
+    since = 13
+
+    def write(self):
+        api = self.api
+        for queue in "parents", "children":
+            ok(api.queue_new(queue, lease=HOUR))
+        parent = self.take("parents", "parent")
+        ok(journals.step(api, parent, "call"))
+        batches.begin(api, "family", "parents", parent=parent["job"])
+        done, dead, running = (self.take("children", value, batch="family") for value in "abc")
+        ok(batches.write(api, "seal", "family"))
+        journals.postpone(api, parent, HOUR)
+        ok(journals.ack(api, done, result='"a"'))
+        ok(api.nack("children", dead["id"], dead=True, error="broken"))
+        return parent["job"], running
+
+    def check(self, notes):
+        api, (parent, running) = self.api, notes
+        has(journals.shown(api, parent, "parents"), state="delayed", children="family")
+        ok(journals.ack(api, running, result='"c"'))
+        results = ok(api.get_path("/queue/batch/results", key="family"))["data"]
+        assert [one.get("result") or one["error"] for one in results] == [
+            '"a"',
+            "dead: broken",
+            '"c"',
+        ]
+        has(ok(api.pop("parents", wait=30)), job=parent)
+
+
 KINDS = {kind.__name__: kind for kind in Kind.__subclasses__()}
 
 
 def run_all(step, node, token, level):
     """step: "prepare" or "write". Returns the notes of each kind that the level has."""
     with closing(node.client(token)) as api:
-        kinds = {name: kind for name, kind in KINDS.items() if kind.since <= level}
+        kinds = {name: kind for name, kind in KINDS.items() if kind.since <= level <= kind.last}
         return {name: getattr(kind(node, api, level), step)() for name, kind in kinds.items()}
 
 

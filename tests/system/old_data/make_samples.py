@@ -1,8 +1,9 @@
-"""Makes samples with real releases. Each new level needs one, once it is in RELEASES:
+"""Makes samples with real releases. Each new level needs one, before it is released:
 
     build/python/bin/python tests/system/old_data/make_samples.py level-13
 
-It builds the last release of that level. The other names are those of situations.py.
+It builds the last release of that level, or this tree if RELEASES has none. The other names are
+those of situations.py.
 """
 
 import os
@@ -32,7 +33,11 @@ from harness.wait import until
 def build(level):
     """Returns the name of the release, and its insid."""
     rows = Path(binaries.SOURCE, "RELEASES").read_text()
-    name, commit = re.findall(rf"(?m)^([\d.]+) +{level} +(\w+)$", rows)[-1]
+    if not (releases := re.findall(rf"(?m)^([\d.]+) +{level} +(\w+)$", rows)):
+        subprocess.run(["make", "-s", "all"], cwd=binaries.SOURCE, check=True)
+        version = subprocess.check_output([binaries.INSID, "--version"], text=True)
+        return version.split()[1], binaries.INSID
+    name, commit = releases[-1]
     insid = f"build/releases/{commit}/bin/insid"
     subprocess.run(["make", "-s", insid], cwd=binaries.SOURCE, check=True)
     return name, os.path.join(binaries.SOURCE, insid)

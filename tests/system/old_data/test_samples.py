@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from kinds import check_all
-from samples import FIRST_ARCHIVE, FIRST_BACKUP
+from samples import FIRST_ARCHIVE, FIRST_BACKUP, FOLDER
 
 from harness import binaries, damage
 from harness.client import expect
@@ -18,7 +18,9 @@ from harness.restoring import run_insid
 from harness.wait import until
 
 ROWS = Path(binaries.SOURCE, "RELEASES").read_text()
-LEVELS = sorted({int(level) for level in re.findall(r"(?m)^[\d.]+ +(\d+) ", ROWS)})
+RELEASED = re.findall(r"(?m)^[\d.]+ +(\d+) ", ROWS)  # each of these must have a sample
+SAMPLED = [re.search(r"\d+", file.name)[0] for file in FOLDER.glob("level-*")]
+LEVELS = sorted(set(map(int, RELEASED + SAMPLED)))
 FIRST_CHECKSUM = 6
 
 
