@@ -16,8 +16,8 @@ const { parse, rawJSON } = JSON as unknown as {
 /** JSON would turn values of these types into `{}`. */
 const OPAQUE = ["Map", "Set", "Promise", "ArrayBuffer"];
 
-/** A reviver is eight times slower, so only a text that may have a large number gets one. */
-const LARGE_NUMBER = /\d{16}|\de\+/;
+/** Deeper data may have a cycle. */
+const DEEPEST_PLAIN = 64;
 
 const isUnsafe = (value: unknown): value is number =>
   typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER;
@@ -34,6 +34,22 @@ function lossyType(value: object): string | undefined {
   const type = (value.constructor as { name?: string } | undefined)?.name;
   if (type === "Object" || Array.isArray(value)) return undefined;
   return Object.keys(value).length === 0 ? type : undefined;
+}
+
+/**
+ * Whether JSON.stringify and JSON.parse surely keep all of this data. They are four to twenty times
+ * faster without a replacer or reviver.
+ */
+function isPlain(data: unknown, depth = 0): boolean {
+  if (typeof data === "number") return Math.abs(data) <= Number.MAX_SAFE_INTEGER;
+  if (typeof data !== "object") return typeof data !== "bigint" && typeof data !== "function";
+  if (data === null) return true;
+  const members = data as Record<string, unknown>;
+  if (depth > DEEPEST_PLAIN || members.toJSON !== undefined) return false;
+  if (Array.isArray(data)) return data.every((item) => isPlain(item, depth + 1));
+  if (Object.getPrototypeOf(data) !== Object.prototype) return false;
+  for (const name in members) if (!isPlain(members[name], depth + 1)) return false;
+  return true;
 }
 
 /**
@@ -60,22 +76,24 @@ export function toJson(
     const type = lossyType(value);
     return type ? replaceLost(type, value) : value;
   }
-  const text = JSON.stringify(data, replace) as string | undefined;
+  const text = JSON.stringify(data, isPlain(data) ? undefined : replace) as string | undefined;
   return text ?? refuseType(tagOf(data));
+}
+
+/** `read` gets the text of each number that is too large to be exact. */
+function parseLarge(text: string, read: (source: string) => unknown): unknown {
+  const data: unknown = JSON.parse(text);
+  if (isPlain(data)) return data;
+  return parse(text, (_, value, { source }) => (isUnsafe(value) ? read(source) : value));
 }
 
 /** Unlike JSON.parse, this returns a bigint for an integer that a number would round. */
 export function fromJson(text: string): unknown {
-  if (!LARGE_NUMBER.test(text)) return JSON.parse(text);
-  return parse(text, (_, value, { source }) =>
-    isUnsafe(value) && /^-?\d+$/.test(source) ? BigInt(source) : value,
-  );
+  return parseLarge(text, (source) => (/^-?\d+$/.test(source) ? BigInt(source) : Number(source)));
 }
 
 /** A copy of the data for a field of a request. JSON.stringify writes it as `toJson` would. */
 export function jsonField(data: unknown): unknown {
   if (typeof data === "string") return data;
-  const text = toJson(data);
-  if (!LARGE_NUMBER.test(text)) return JSON.parse(text);
-  return parse(text, (_, value, { source }) => (isUnsafe(value) ? rawJSON(source) : value));
+  return parseLarge(toJson(data), rawJSON);
 }

@@ -35,6 +35,20 @@ test.each<[unknown, string, unknown?]>([
   expect(fromJson(text)).toEqual(back);
 });
 
+test("JSON refuses a cycle, and keeps a large integer at any depth", () => {
+  const cycle: unknown[] = [];
+  cycle.push(cycle, cycle);
+  expect(() => toJson(cycle)).toThrow(/circular/);
+  for (const depth of [1, 100]) {
+    const text = `${'{"a":['.repeat(depth)}9007199254740993${"]}".repeat(depth)}`;
+    expect(toJson(fromJson(text))).toBe(text);
+  }
+});
+
+test("JSON checks what toJSON returns", () => {
+  expect(() => toJson([Object.assign([], { toJSON: () => NaN })])).toThrow("cannot hold NaN");
+});
+
 test("an entry keeps its text", () => {
   expect(fromJson(toJson(new Entry("values", "k", "ada")))).toMatchObject({ text: "ada" });
 });
