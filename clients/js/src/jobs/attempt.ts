@@ -118,7 +118,7 @@ export class Attempt {
   #adoptedFields: object | undefined;
   /** A pause has ended the run. The worker must postpone the job until then. */
   #wakeTime: number | undefined;
-  readonly #left = Promise.withResolvers<undefined>();
+  #onLeave: ((nothing: undefined) => void) | undefined;
   #isLeft = false;
   #isSettled = false;
   #wasReturned = false;
@@ -168,16 +168,20 @@ export class Attempt {
   /** Makes the worker continue without the handler, as if its process had ended. */
   leave(): void {
     this.#isLeft = true;
-    this.#left.resolve(undefined);
+    this.#onLeave?.(undefined);
   }
 
   get isLeft(): boolean {
     return this.#isLeft;
   }
 
-  /** Resolves at `leave`. */
-  get left(): Promise<undefined> {
-    return this.#left.promise;
+  /** Settles as the handler does, or resolves at `leave`. */
+  unlessLeft(handler: Promise<unknown>): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      this.#onLeave = resolve;
+      if (this.#isLeft) resolve(undefined);
+      handler.then(resolve, reject);
+    });
   }
 
   /**

@@ -45,7 +45,7 @@ export async function inherit(attempt: Attempt, { attempt: earlier, unacked }: K
 const precedingId = (attempt: Attempt) => attempt.id.replace(/\d*$/, (count) => String(+count - 1));
 
 /** The part of an id that all attempts of a job share. */
-const itemId = (attempt: Attempt) => attempt.id.replace(/\d*$/, "");
+const itemId = ({ id }: Attempt) => id.slice(0, id.lastIndexOf("-"));
 
 /** The leases for which a worker remembers a stall. Other workers may have the job meanwhile. */
 const STALL_LEASES = 10;
