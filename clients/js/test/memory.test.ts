@@ -74,6 +74,6 @@ test("a blob passes through in both directions", async () => {
   for await (const { length } of (await db.blobs.get("b"))?.body ?? []) received += length;
 
   expect(received).toBe(piece * pieces);
-  expect(used).toHaveLength(2);
+  await expect.poll(() => used, { timeout: 30_000 }).toHaveLength(2); // The server measures last.
   expect(Math.max(...used) - before).toBeLessThan((piece * pieces) / 4);
 });
