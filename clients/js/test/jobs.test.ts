@@ -269,6 +269,7 @@ test("an attempt fails once its commit has been refused for five minutes", async
   onTestFinished(() => clock.mockRestore());
   const db = connect({
     async fetch(url, init) {
+      if (url.endsWith("/pipeline")) return new Response("", { status: 403 });
       if (!url.endsWith("/transaction")) return fetch(url, init);
       refusals++;
       return Response.json({ error_type: "STORAGE_FULL" }, { status: 507 });
@@ -463,4 +464,16 @@ test("the run of a large job points to its preview", async () => {
   const { value: run } = await queue.runs().next();
   expect(() => run?.text).toThrow("only a `preview`");
   expect(() => run?.bytes).toThrow("only a `preview`");
+});
+
+test("with a token function, too, a busy worker needs one request for a job", async () => {
+  const paths: string[] = [];
+  const db = client({
+    token: () => String(process.env.INSI_API_KEY),
+    fetch: (url, init) => (paths.push(url.replace(/.*\//, "")), fetch(url, init)),
+  });
+  const [queue, stop] = [db.queue("backlog", { lease: 30 }), new AbortController()];
+  await db.tx().push(queue, "a").push(queue, "b").push(queue, "c").commit();
+  await queue.work((job) => job.text === "c" && stop.abort(), { signal: stop.signal });
+  expect(paths.slice(paths.indexOf("pop"))).toEqual(["pop", "pipeline", "pipeline", "ack"]);
 });

@@ -46,9 +46,9 @@ export class TokenSource {
     return this.#renewed.signal;
   }
 
-  /** Resolves when there is a token that no node has refused. */
-  async ready(...signals: Signals): Promise<void> {
-    if (!this.#isUsable) await unlessAborted(this.#share(), signals);
+  /** Waits for a token that no node has refused. Returns undefined if there is one. */
+  ready(...signals: Signals): Promise<void> | undefined {
+    return this.#isUsable ? undefined : unlessAborted(this.#share(), signals);
   }
 
   /** Gets a token that is signed after this call, which the one being fetched may not be. */
@@ -114,12 +114,18 @@ export class Renewal {
     this.#source = source;
   }
 
-  /** Call it before each attempt. */
-  async ready(...signals: Signals): Promise<void> {
+  /** Call it before each attempt. Returns undefined if that need not wait. */
+  ready(...signals: Signals): Promise<void> | undefined {
     const mayWiden = this.#wantsWider && this.#token === this.#source.token;
     this.#wantsWider = false;
-    if (mayWiden) await this.#source.offerRenewal(...signals);
-    await this.#source.ready(...signals);
+    const ready = () => this.#source.ready(...signals);
+    const waiting = mayWiden ? this.#source.offerRenewal(...signals).then(ready) : ready();
+    if (waiting) return waiting.then(() => this.#noteUse());
+    this.#noteUse();
+    return undefined;
+  }
+
+  #noteUse(): void {
     [this.#token, this.#usedAt] = [this.#source.token, now()];
   }
 
