@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Literal
 
-from ._net.request import dumps, write_request
+from ._net.request import Seats, dumps, write_request
 from ._net.runtime import Coro
 from ._net.session import Reply, Session
 from ._net.tracer import Span
@@ -92,10 +92,15 @@ class Message:
 
 
 async def post_with_context(
-    session: Session, path: str, encode: Callable[[bool], bytes], is_traced: bool
+    session: Session,
+    path: str,
+    encode: Callable[[bool], bytes],
+    is_traced: bool,
+    seats: Seats | None = None,
 ) -> Reply:
     """Posts `encode(is_traced)`, and then `encode(False)` if the trace's context may be refused."""
     request = write_request(path, encode(is_traced))
+    request.seats = seats
     if is_traced:
         request.plain_body = lambda: encode(False)
     return await session.send(request)

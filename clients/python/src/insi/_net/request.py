@@ -88,6 +88,7 @@ class Request:
     """The cluster may have the other body under its key, from an earlier request."""
     on_move: OnMove = None
     """Gets the silent endpoint that the client has left. The attempt there then stays open."""
+    seats: "Seats | None" = None
 
     @property
     def is_idempotent(self) -> bool:
@@ -134,6 +135,28 @@ class Answer:
     """None if the body is not JSON, or belongs to a stream."""
     response: Response
     """The response that has carried it."""
+
+
+@dataclass(slots=True)
+class Ride:
+    """A write that makes its first attempt at the end of the pipeline of other calls."""
+
+    request: Request
+    arrive: Callable[[Answer | None], None]
+    """Is called once, before those calls end. It gets None if the pipeline has no results."""
+
+
+class Rider(Protocol):
+    def board(self, seats: int) -> Ride | None:
+        """Is called as a request leaves, with the sum of this rider's seats in it."""
+
+
+@dataclass(slots=True)
+class Seats:
+    """A call's offer to take a ride along. It is used once, and only if the call fits a pipeline."""
+
+    rider: Rider
+    count: int
 
 
 class Repeated(list[str]):
