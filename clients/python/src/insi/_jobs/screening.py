@@ -20,9 +20,10 @@ def _covers(patterns: Iterable[str], topic: str) -> bool:
 
 
 def _foreign_topic(queue: QueueSpec, job: Job) -> str | None:
-    with contextlib.suppress(ValueError):  # the job was pushed
-        if (topics := queue.settings.get("topics")) and not _covers(topics, job.event.topic):
-            return job.event.topic
+    if topics := queue.settings.get("topics"):
+        with contextlib.suppress(ValueError):  # the job was pushed
+            if not _covers(topics, job.event.topic):
+                return job.event.topic
     return None
 
 
