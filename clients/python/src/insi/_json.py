@@ -4,10 +4,11 @@ All three libraries read the same texts. `json.loads` reads them without any los
 """
 
 import json
-from collections.abc import Mapping
+import re
 
 ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-_SCALARS = (str, int, float, type(None))
+_SCALARS, _SEQUENCES = (str, int, float, type(None)), (list, tuple)
+_MAY_BE_CONVERTED = re.compile(r'"(?:-?[0-9][0-9.e+-]*|true|false|null)":')
 
 
 class JsonText(str):
@@ -17,9 +18,10 @@ class JsonText(str):
 def to_json(data: object) -> str:
     """Raises TypeError or ValueError for data that would lose its content."""
     text = ENCODER.encode(data)  # first, because it refuses a cycle
-    _check_keys(data)
+    if _MAY_BE_CONVERTED.search(text):  # the check takes longer than the encoding
+        _check_keys(data)
     # JavaScript may cut a text inside an emoji. JSON can hold that half only as an escape.
-    return text.encode(errors="backslashreplace").decode()
+    return text if text.isascii() else text.encode(errors="backslashreplace").decode()
 
 
 def _check_keys(data: object) -> None:
@@ -29,9 +31,9 @@ def _check_keys(data: object) -> None:
         value = unchecked.pop()
         if isinstance(value, _SCALARS):
             continue
-        if isinstance(value, list | tuple):
+        if isinstance(value, _SEQUENCES):
             unchecked += value
-        elif isinstance(value, Mapping):
+        elif isinstance(value, dict):
             for key in value:
                 if not isinstance(key, str):
                     raise TypeError(f"keys in JSON must be str, not {type(key).__name__}")

@@ -44,7 +44,7 @@ def check_headers(given: Mapping[str, str] | None) -> dict[str, str]:
     return dict(given)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Message:
     """A push or a publish, without its other fields."""
 

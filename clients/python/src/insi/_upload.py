@@ -62,9 +62,10 @@ class Upload:
     """
 
     def __init__(self, runtime: Runtime, content: Any) -> None:
-        if isinstance(content, str | bytes | bytearray | memoryview):
-            content = io.BytesIO(to_bytes(content))  # type: ignore[arg-type]
         self.size: int | None = None
+        if isinstance(content, str | bytes | bytearray | memoryview):
+            content = to_bytes(content)  # type: ignore[arg-type]
+            self.size = len(content)
         self._runtime = runtime
         self._content = content
         self._start = 0
@@ -104,7 +105,7 @@ class Upload:
 
     async def __aexit__(self, failure: type[BaseException] | None, *_: object) -> None:
         try:
-            if self.size is not None:
+            if self.size is not None and self._is_read_once:
                 with self._file_lock, suppress(OSError, ValueError):  # the file may be closed
                     self._is_over = True
                     self._content.seek(self._start + (0 if failure else self.size))
@@ -122,7 +123,10 @@ class Upload:
 
     async def _read(self) -> AsyncIterator[bytes]:
         content, offload = self._content, self._runtime.offload
-        if self.size is not None:
+        if isinstance(content, bytes):
+            for start in range(0, len(content), CHUNK_BYTES):
+                yield content[start : start + CHUNK_BYTES]
+        elif self.size is not None:
             sent = 0
             while sent < self.size:
                 if not (chunk := await offload(partial(self._read_at, sent, self.size - sent))):

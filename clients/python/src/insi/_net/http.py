@@ -325,7 +325,7 @@ class Pool:
         return Response(connection, self._idle, exchange)
 
     def _frame(self, line: str, headers: Headers, body: _Body) -> Iterable[bytes]:
-        """The buffers of a request. A body of bytes joins the head, which saves a packet."""
+        """The buffers of a request. A small body joins the head, which saves a packet."""
         fields = _format(headers) if headers else ""
         if not (text := line + fields).count("\r") == text.count("\n") == 1 + len(headers):
             raise ValueError("a path or header must not contain a line break")
@@ -334,9 +334,10 @@ class Pool:
         elif body and "Content-Length" not in headers:
             fields, body = fields + "Transfer-Encoding: chunked\r\n", _chunked(body)
         start, end = line.encode("latin-1"), f"{fields}\r\n".encode("latin-1")
-        if body is None or isinstance(body, bytes):
+        if body is None or (isinstance(body, bytes) and len(body) <= CHUNK_BYTES):
             return [_SecretBytes(start + self._fields + end + (body or b""))]
-        return itertools.chain([_SecretBytes(start + self._fields + end)], body)
+        pieces = [body] if isinstance(body, bytes) else body
+        return itertools.chain([_SecretBytes(start + self._fields + end)], pieces)
 
     def _take_idle(self) -> _Connection | None:
         try:
