@@ -15,7 +15,9 @@ from .test_jobs import EFFECT, fill, wait_empty
 from .test_overlap import SHORT_LEASE, is_ack, is_pop
 from .test_refusals import page
 
-pytestmark = pytest.mark.parametrize("name", [name for name in NAMES if name == "js"])
+pytestmark = pytest.mark.parametrize(
+    "name", [name for name in NAMES if name in ("js", "python", "asyncio")]
+)
 
 
 def is_shared_pop(request):
