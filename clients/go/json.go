@@ -12,18 +12,23 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // maxSafeInteger is the largest float64 that stands for only one integer.
 const maxSafeInteger = 1<<53 - 1
 
+const maxPlainDepth = 100 // deeper data may be a cycle, which the encoder reports
+
 // The options keep the forms of encoding/json, in which steps' results are stored and programs
 // decode events. The escapes for HTML are left out, because they count for the size limits.
 var (
-	marshalOptions = jsonv2.JoinOptions(json.DefaultOptionsV1(),
-		jsontext.EscapeForHTML(false), jsontext.AllowInvalidUTF8(false),
+	plainOptions = jsonv2.JoinOptions(json.DefaultOptionsV1(),
+		jsontext.EscapeForHTML(false), jsontext.AllowInvalidUTF8(false))
+	checkedOptions = jsonv2.JoinOptions(plainOptions,
 		jsonv2.WithMarshalers(jsonv2.JoinMarshalers(
 			jsonv2.MarshalToFunc(writeLargeFloat), jsonv2.MarshalToFunc(refuseOpaque))))
 	dataOptions = jsonv2.JoinOptions(json.DefaultOptionsV1(),
@@ -32,7 +37,11 @@ var (
 
 // marshal is like [json.Marshal], but returns ErrBadRequest for data that would lose its content.
 func marshal(value any) ([]byte, error) {
-	data, err := jsonv2.Marshal(value, marshalOptions)
+	options := checkedOptions
+	if isPlain(reflect.ValueOf(value), maxPlainDepth) {
+		options = plainOptions
+	}
+	data, err := jsonv2.Marshal(value, options)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBadRequest, err)
 	}
@@ -43,10 +52,15 @@ func marshal(value any) ([]byte, error) {
 // float64 would round.
 func unmarshalData(data []byte, value any) error { return jsonv2.Unmarshal(data, value, dataOptions) }
 
+func isLargeFloat(number float64) bool {
+	size := math.Abs(number)
+	return size > maxSafeInteger && size < 1e21
+}
+
 // writeLargeFloat writes an exponent, because readers take mere digits for an exact integer.
 func writeLargeFloat(out *jsontext.Encoder, number float64) error {
 	isQuoted, _ := jsonv2.GetOption(out.Options(), jsonv2.StringifyNumbers)
-	if size := math.Abs(number); size > maxSafeInteger && size < 1e21 && !isQuoted {
+	if isLargeFloat(number) && !isQuoted {
 		return out.WriteValue(strconv.AppendFloat(nil, number, 'e', -1, 64))
 	}
 	return errors.ErrUnsupported // json continues in its usual way
@@ -54,22 +68,93 @@ func writeLargeFloat(out *jsontext.Encoder, number float64) error {
 
 // refuseOpaque refuses a struct that would become {}, such as most errors. It gets a pointer.
 func refuseOpaque(out *jsontext.Encoder, pointer any) error {
-	switch pointer.(type) {
-	case *Tx: // a step may return the end of its chain of calls
+	if _, isTx := pointer.(*Tx); isTx { // a step may return the end of its chain of calls
 		return out.WriteToken(jsontext.Null)
-	case json.Marshaler, jsonv2.MarshalerTo, encoding.TextMarshaler, encoding.TextAppender:
-		return errors.ErrUnsupported
 	}
-	kind := reflect.TypeOf(pointer).Elem()
-	if kind.Kind() != reflect.Struct || kind.Size() == 0 {
+	if shape := shapeOf(reflect.TypeOf(pointer).Elem()); !shape.isOpaque || shape.hasMethod || shape.usesOptions {
 		return errors.ErrUnsupported
-	}
-	for i := range kind.NumField() {
-		if field := kind.Field(i); field.IsExported() || field.Anonymous {
-			return errors.ErrUnsupported
-		}
 	}
 	return errors.New("it has only unexported fields, which JSON leaves out")
+}
+
+// A shape is what JSON sees of a type.
+type shape struct {
+	hasMethod   bool  // with which a pointer to it writes its own text
+	needsAddr   bool  // the type itself lacks that method
+	usesOptions bool  // it has a method that gets the encoder
+	isOpaque    bool  // it is a struct with only unexported fields
+	fields      []int // of a struct
+}
+
+var shapes sync.Map // for each reflect.Type
+
+func shapeOf(kind reflect.Type) *shape {
+	if known, ok := shapes.Load(kind); ok {
+		return known.(*shape)
+	}
+	hasMethod := func(kind reflect.Type) bool {
+		return kind.Implements(reflect.TypeFor[json.Marshaler]()) ||
+			kind.Implements(reflect.TypeFor[encoding.TextMarshaler]()) ||
+			kind.Implements(reflect.TypeFor[encoding.TextAppender]())
+	}
+	pointer := reflect.PointerTo(kind)
+	s := &shape{hasMethod: hasMethod(pointer), needsAddr: !hasMethod(kind),
+		usesOptions: pointer.Implements(reflect.TypeFor[jsonv2.MarshalerTo]())}
+	if kind.Kind() == reflect.Struct {
+		s.isOpaque = kind.Size() > 0
+		for i := range kind.NumField() {
+			if field := kind.Field(i); field.IsExported() || field.Anonymous {
+				if s.isOpaque = false; field.Tag.Get("json") != "-" {
+					s.fields = append(s.fields, i)
+				}
+			}
+		}
+	}
+	shapes.Store(kind, s)
+	return s
+}
+
+// isPlain reports whether checkedOptions, which take several times as long, would change nothing.
+// In doubt it is false.
+func isPlain(value reflect.Value, depth int) bool {
+	if depth == 0 {
+		return false
+	}
+	switch value.Kind() {
+	case reflect.Invalid:
+		return true
+	case reflect.Pointer, reflect.Interface:
+		return isPlain(value.Elem(), depth-1)
+	}
+	var fields []int
+	if kind := value.Type(); kind.Kind() == reflect.Struct || kind.PkgPath() != "" { // others have no methods
+		shape := shapeOf(kind)
+		if shape.hasMethod && !shape.usesOptions && (value.CanAddr() || !shape.needsAddr) {
+			return true
+		}
+		if fields = shape.fields; shape.isOpaque || shape.usesOptions {
+			return false
+		}
+	}
+	switch value.Kind() {
+	case reflect.Float64:
+		return !isLargeFloat(value.Float())
+	case reflect.Struct:
+		return !slices.ContainsFunc(fields, func(i int) bool { return !isPlain(value.Field(i), depth-1) })
+	case reflect.Slice, reflect.Array:
+		for i := 0; i < value.Len() && value.Type().Elem() != reflect.TypeFor[byte](); i++ {
+			if !isPlain(value.Index(i), depth-1) {
+				return false
+			}
+		}
+	case reflect.Map:
+		for entry := value.MapRange(); entry.Next(); {
+			if !isPlain(entry.Value(), depth-1) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 func readLargeInteger(in *jsontext.Decoder, out *any) error {

@@ -2,6 +2,8 @@ package insi
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"math"
 	"reflect"
@@ -14,6 +16,51 @@ func TestJSONRefusesDataThatWouldLoseItsContent(t *testing.T) {
 		if text, err := marshal(map[string]any{"nested": data}); !errors.Is(err, ErrBadRequest) {
 			t.Errorf("%#v has become %s, %v", data, text, err)
 		}
+	}
+}
+
+type byPointer struct{ total int }
+
+func (b *byPointer) MarshalJSON() ([]byte, error) { return json.Marshal(b.total) }
+
+type byEncoder struct{ inner any }
+
+func (b byEncoder) MarshalJSONTo(out *jsontext.Encoder) error {
+	return jsonv2.MarshalEncode(out, b.inner)
+}
+
+type embedded struct{ Inner any }
+
+func TestJSONSkipsItsChecksOnlyWhereTheyChangeNothing(t *testing.T) {
+	type grams float64
+	leaves := []any{nil, 1, "a", 0.5, 1e20, grams(1e20), []float64{1e20}, []byte("a"), time.Time{}, struct{}{},
+		errors.New("declined"), struct{ total int }{3}, byPointer{3}, &byPointer{3}, new(Tx), json.RawMessage("1")}
+	wrappers := []func(any) any{
+		func(v any) any { return v },
+		func(v any) any { return &v },
+		func(v any) any { return []any{1, v} },
+		func(v any) any { return [1]any{v} },
+		func(v any) any { return map[string]any{"a": 1, "b": v} },
+		func(v any) any { return struct{ A, B any }{1, v} },
+		func(v any) any { return struct{ embedded }{embedded{v}} },
+		func(v any) any { return byEncoder{v} },
+	}
+	for _, leaf := range leaves {
+		for _, outer := range wrappers {
+			for _, inner := range wrappers {
+				data := outer(inner(leaf))
+				got, err := marshal(data)
+				if text, refusal := jsonv2.Marshal(data, checkedOptions); (err == nil) != (refusal == nil) ||
+					err == nil && string(got) != string(text) {
+					t.Errorf("%#v has become %s, %v instead of %s, %v", data, got, err, text, refusal)
+				}
+			}
+		}
+	}
+	cycle := map[string]any{}
+	cycle["a"], cycle["b"] = cycle, cycle
+	if isPlain(reflect.ValueOf(cycle), maxPlainDepth) || !isPlain(reflect.ValueOf([]embedded{{time.Now()}}), maxPlainDepth) {
+		t.Error("a cycle must get the checks, and usual data must not")
 	}
 }
 
