@@ -113,7 +113,7 @@ func (d *drainer) runReady(ctx context.Context) (hasRun bool, _ error) {
 			return false, err
 		}
 		hasRun = true
-		jobs[0].work(ctx, newDispatcher(1), newOverdueJobs(1), nil, q.screened(d.handlers[q]))
+		jobs[0].work(ctx, &feeder{dispatcher: newDispatcher(1)}, newOverdueJobs(1), nil, q.screened(d.handlers[q]))
 		if failure := jobs[0].reported.Load(); failure != nil && !d.retries {
 			return false, *failure
 		}

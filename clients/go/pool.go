@@ -80,7 +80,7 @@ func (t *turn) end() {
 // transfers need no turn, because they would keep it for long. Renewals have their own turns, and
 // soon go without one: those ahead of them may be at a frozen node, and have more time.
 func (c *Client) takeTurn(ctx context.Context, r *request, t *turn, deadline time.Time) bool {
-	if r.wait > 0 || r.isBulk || r.isStream {
+	if r.wait > 0 || r.isBulk || r.isStream || r.firstAttempt != nil {
 		return true
 	}
 	turns := c.turns
