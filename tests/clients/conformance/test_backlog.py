@@ -9,15 +9,11 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import NAMES, PATIENCE
+from .driver import PATIENCE
 from .proxy import drop_answer, hold_answer, reply
 from .test_jobs import EFFECT, fill, wait_empty
 from .test_overlap import SHORT_LEASE, is_ack, is_pop
 from .test_refusals import page
-
-pytestmark = pytest.mark.parametrize(
-    "name", [name for name in NAMES if name in ("js", "python", "asyncio")]
-)
 
 
 def is_shared_pop(request):
