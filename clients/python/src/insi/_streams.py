@@ -1,9 +1,10 @@
 """Subscriptions, watchers and mirrors: Server-Sent Events that resume at any node."""
 
+import itertools
 import json
 import threading
 from collections import deque
-from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
+from collections.abc import Callable, ItemsView, Iterable, Iterator, Mapping, ValuesView
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Self
@@ -293,8 +294,8 @@ class Replica:
         has_ended = stream._stop.is_set() or stream._session.closed.is_set()
         return bool(stream._reply) and self._loading is None and not (has_ended or self.error)
 
-    def apply(self, frame: Batch) -> list[Entry | Deleted]:
-        """Returns what has changed for readers."""
+    def apply(self, frame: Batch) -> Iterable[Entry | Deleted]:
+        """Returns what has changed for readers. That is valid until the next call."""
         if frame.reset:
             self._loading = {}
         old, changes = self.values, list[Entry | Deleted]()
@@ -314,7 +315,7 @@ class Replica:
         if frame.index is None:
             return []
         new = (Entry(key, it, of=self._of) for key, it in values.items() if old.get(key) != it)
-        return [*(Deleted(key) for key in old if key not in values), *new]
+        return itertools.chain((Deleted(key) for key in old if key not in values), new)
 
 
 class MirrorView(Mapping[str, Value]):
@@ -382,7 +383,8 @@ class Mirror(MirrorView, Closing):
     async def _follow(self, on_change: OnChange | None) -> None:
         try:
             async for frame in self._stream:
-                if (changes := self._state.apply(frame)) and on_change is not None:
+                found = self._state.apply(frame)
+                if on_change is not None and (changes := list(found)):
                     await self._report(on_change, changes)
         except Exception as error:  # noqa: BLE001 (reads raise it)
             log.error("a mirror has ended: %r", error)
