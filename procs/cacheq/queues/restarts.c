@@ -110,7 +110,6 @@ int restarts_begin(struct cacheq *cacheq, const struct apply_context *context,
     item.error = (struct slice){};
     item.has_lease_ended = false;
     item.children = item.dead_attempts = 0;
-    item.was_restarted = 1;
     item.reads_messages |= verdict->has_read_message;
     items_renumber(context, queue, &item);
     if (error == 0)

@@ -39,10 +39,10 @@ static void signals_answer(const struct command *command, enum signalled outcome
         worker_result_add(result, slice_of(bytes, 1 + job_id_put(bytes + 1, job)));
 }
 
-/* No handler has seen the job, or none has left a trace that it may have to undo. */
+/* No handler has seen the job. Its steps show that it is a copy of one that has run. */
 static bool signals_is_unstarted(const struct queue_item *item)
 {
-    return item->hand == 0 && item->was_restarted == 0 && !journals_have_step(item);
+    return !queue_item_has_run(item) && !journals_have_step(item);
 }
 
 /* Signals a job that was found in this queue. */

@@ -92,6 +92,15 @@ def test_only_a_job_that_has_never_run_is_removed_in_place_of_a_signal(api):
     assert [one["job"] for one in api.all_items("q")] == [ran]
 
 
+def test_a_dead_letter_has_run_even_after_its_retry(api):
+    job = api.push("q", "v").json["job"]
+    expect(api.nack("q", take(api)["id"], dead=True), 200)
+    assert "removed" not in expect(signal(api, job, remove_unstarted=True), 200).json
+    expect(api.queue_move("q~dead"), 200)
+    assert "removed" not in expect(signal(api, job, remove_unstarted=True), 200).json
+    assert take(api)["job"] == job
+
+
 @both_ways
 def test_a_restart_keeps_the_job_and_its_unread_signals(api, send):
     job = api.push("q", "old", order_key="k").json["job"]

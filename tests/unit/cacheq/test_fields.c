@@ -34,7 +34,7 @@ enum {
     CHANGES_is_signalled = POP | NEW_PLACE | SIGNAL,
     CHANGES_has_progress = POP | NEW_PLACE,
     CHANGES_is_nacked = POP | NEW_PLACE | FAILURE,
-    CHANGES_was_restarted = 0,
+    CHANGES_has_run = NEW_PLACE,
     CHANGES_reads_messages = 0,
     CHANGES_kept_signals = 0,
     CHANGES_journal_id = 0,
