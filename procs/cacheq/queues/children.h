@@ -11,6 +11,12 @@
 int children_find(struct cacheq *cacheq, MDB_txn *txn, const struct queue_item *parent,
                   struct batch_view **out);
 
+/* Refuses the push of a child to this batch if its parent, or one further up, is in that queue with
+ * its order key. Each would wait for the other. The batch stays valid. */
+int children_check_order_key(const struct cacheq *cacheq, const struct apply_context *context,
+                             const struct command *push, const struct batch_view *batch,
+                             struct worker_result *result);
+
 /* Deletes a batch that was found. Its open children are removed in steps, and theirs. */
 int children_disown(struct cacheq *cacheq, const struct apply_context *context,
                     struct batch_view *batch);

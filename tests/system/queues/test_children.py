@@ -115,3 +115,17 @@ def test_a_result_is_json_of_up_to_256_kib_and_only_children_have_one(api, paren
     assert results(api) == [largest]
     batches.begin(api, "plain")
     expect(api.get_path("/queue/batch/results", key="plain"), 409, "CONFLICT")
+
+
+def test_a_child_cannot_have_the_order_key_of_a_job_that_waits_for_it(api):
+    for key in "q", "c":
+        expect(api.queue_new(key, lease=600), 200)
+    expect(api.push("q", "grandparent", order_key="k"), 200)
+    for queue, batch in ("q", "upper"), ("c", "lower"):
+        lease = expect(api.pop(queue), 200).json
+        expect(step(api, lease, "a"), 200)
+        batches.begin(api, batch, queue, parent=lease["job"])
+        refusal = expect(api.push("q", "child", order_key="k", batch=batch), 409, "CONFLICT")
+        assert "order key" in refusal.json["message"]
+        expect(api.push("c", "child", order_key=batch, batch=batch), 200)
+    expect(api.push("c", "child", order_key="k", batch="lower"), 200)
