@@ -56,3 +56,17 @@ MDB_val queue_journal_name_key(uint8_t bytes[QUEUE_JOURNAL_NAME_BYTES], uint64_t
     memcpy(bytes + sizeof(id) + 1, hash, QUEUE_JOURNAL_NAME_BYTES - sizeof(id) - 1);
     return (MDB_val){QUEUE_JOURNAL_NAME_BYTES, bytes};
 }
+
+int queue_journal_get_first(const struct map *map, MDB_txn *txn, const struct queue_item *item,
+                            struct slice *value)
+{
+    uint8_t bytes[QUEUE_JOURNAL_NAME_BYTES];
+    MDB_val key = queue_journal_first_key(bytes, item->journal_id), stored;
+
+    if (item->journal_id == 0)
+        return E_NOT_FOUND;
+    int error = map_error_of(mdb_get(txn, map_database(map, MAP_JOURNALS), &key, &stored));
+    if (error == 0)
+        *value = slice_of(stored.mv_data, stored.mv_size);
+    return error;
+}

@@ -34,6 +34,10 @@ struct queue_journal {
 bool queue_journal_next_part(struct queue_journal *walk, struct slice *part);
 bool queue_journal_next(struct queue_journal *walk, struct slice *entry);
 
+/* Reads the job's first value. E_NOT_FOUND: no restart has replaced it, and *value is unchanged. */
+[[nodiscard]] int queue_journal_get_first(const struct map *map, MDB_txn *txn,
+                                          const struct queue_item *item, struct slice *value);
+
 MDB_val queue_journal_first_key(uint8_t bytes[QUEUE_JOURNAL_NAME_BYTES], uint64_t id);
 MDB_val queue_journal_name_key(uint8_t bytes[QUEUE_JOURNAL_NAME_BYTES], uint64_t id,
                                struct slice identity);

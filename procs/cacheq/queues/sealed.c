@@ -105,13 +105,9 @@ int sealed_unfold(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_
 int sealed_get_first_value(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_item *item,
                            struct buf *out)
 {
-    uint8_t bytes[QUEUE_JOURNAL_NAME_BYTES];
-    MDB_val key = queue_journal_first_key(bytes, item->journal_id), stored;
+    struct slice value = queue_item_value(item);
 
-    int error = item->journal_id != 0 ? map_error_of(mdb_get(txn, cacheq->journals, &key, &stored))
-                                      : E_NOT_FOUND;
-    const struct slice value =
-        error == 0 ? slice_of(stored.mv_data, stored.mv_size) : queue_item_value(item);
+    int error = queue_journal_get_first(cacheq->map, txn, item, &value);
     CHECK(buf_append(out, value.data, value.len) == 0);
     return error == E_NOT_FOUND ? 0 : error;
 }

@@ -1383,7 +1383,11 @@ paths:
                            batch: *BatchName, fair_key: *FairKey,
                            expiry_delay: {type: number, minimum: 0, maximum: 34560000,
                                           description: Seconds before `expire_after` counts.},
-                           journal: *Journal}
+                           journal: *Journal,
+                           first: &FirstValue {
+                             title: FirstValue, type: object, x-since: 2.0.0, required: [value],
+                             description: 'For copies: the value of the job before its restarts.',
+                             properties: {value: {type: string}, encoding: *Encoding}}}
       responses:
         <<: *write_results
         '200':
@@ -1793,6 +1797,7 @@ paths:
                         bytes: {<<: *Count,
                                 description: 'The size of the value, without the headers.'}
                         journal: *Journal
+                        first: *FirstValue
                         journal_bytes: {<<: *Count,
                                         description: 'The size of its journal, if it has one.'}
                         attempts:

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import batches, front
+from harness import batches, front, journals
 from harness.client import expect
 from harness.cluster import Cluster
 from harness.rescue import rescue_node
@@ -372,6 +372,22 @@ def test_messages_and_sealed_steps_return_and_lost_children_fail_the_copy(pair):
     assert "2 jobs have lost their batches" in pair.run("queue", "q").error
     journal = [signal("add") | {"start": True}, *steps]
     assert journals_of(pair.now, "q") == {"cart": journal, "child": None}
+
+
+@pytest.mark.parametrize(
+    "first", [{"value": "cart"}, {"value": ""}, {"value": "/w==", "encoding": "base64"}]
+)
+def test_a_late_message_restarts_a_copied_job_with_its_first_value(pair, first):
+    past, now = pair.past, pair.now
+    ok(past.queue_new("q"))
+    ok(past.post("/queue/push", {"key": "q", "order_key": "7"} | first))
+    ok(journals.ack(past, ok(past.pop("q", lease=600)), restart="full cart"))
+    pair.copy("queue", "q")
+    lease = ok(now.pop("q", lease=600))
+    assert lease["value"] == "full cart"
+    ok(journals.signal_by_key(now, "7", start="cart"))
+    ok(journals.ack(now, lease))
+    assert first.items() <= ok(now.pop("q", lease=600)).items()
 
 
 @pytest.mark.extra
