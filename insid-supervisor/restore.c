@@ -236,10 +236,19 @@ int restore_prepare(const struct config_file *file, const struct insid_options *
                                      : restore_run_raft(&node, file, options, workers);
 }
 
+/* The maps of a killed node stay on the tmpfs, even if its whole folder is missing. */
+static bool restore_may_have_maps(const struct node_paths *paths)
+{
+    bool may_have = path_has_data(paths->data);
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
+        may_have |= path_has_data(path_of_map(paths, worker, false));
+    return may_have;
+}
+
 int restore_keep_maps(const struct node *node, const struct config_file *file, const char *workers)
 {
     static char prepare[] = "--prepare", keep_maps[] = "--keep-maps";
-    if (path_has_data(node->paths.log) || !path_has_data(node->paths.data))
+    if (path_has_data(node->paths.log) || !restore_may_have_maps(&node->paths))
         return 0;
     struct node alone = *node;
     alone.founding[0] = prepare;

@@ -310,6 +310,15 @@ def test_the_maps_of_a_killed_node_leave_the_tmpfs_if_its_log_is_lost(stopped, h
 
 
 @pytest.mark.gate
+def test_the_maps_of_a_killed_node_leave_the_tmpfs_if_its_whole_folder_is_lost(stopped):
+    assert kept(stopped.start()) == ["older", "newest"]
+    stopped.kill()
+    shutil.rmtree(stopped.data)
+    stopped.start()
+    assert [has_value(folder, "values.memory") for folder in maps_aside(stopped)] == [True]
+
+
+@pytest.mark.gate
 def test_maps_are_set_aside_if_only_raft_starts_without_the_log(cluster, stopped):
     cluster.allow("event=log_vanished")
     assert kept(stopped.start()) == ["older", "newest"]
