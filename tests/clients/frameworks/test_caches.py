@@ -382,6 +382,15 @@ def test_the_settings_of_flask_caching_apply(db, setting):
     assert (cache.get("k"), other.get("k")) == (None, b"\xff")
 
 
+def test_flask_caching_does_not_clear_the_sessions_of_another_cache(db):
+    sessions = InsiCache(prefix="site:")
+    sessions.set("session:1", "ada")
+    with pytest.raises(ValueError, match="CACHE_KEY_PREFIX"):
+        flask_cache(CACHE_KEY_PREFIX="", CACHE_OPTIONS={"prefix": "site:"}).clear()
+    assert flask_cache(CACHE_OPTIONS={"prefix": "site:"}).clear()
+    assert sessions.get("session:1") == "ada" and sessions.clear()
+
+
 def test_the_settings_of_flask_may_have_any_keys(db):
     assert InsiCache.factory(None, {404: "page.html"}, [], {}).set("k", 1)
 

@@ -29,6 +29,7 @@ def test_each_write_of_flask_takes_its_timeout(db):
     cache.add("add", 1, 3 * HOUR)
     cache.set_many({"many": 1}, 4 * HOUR)
     cache.set("never", 1, 0)
+    assert cache.add("lock", 1, -1) and not cache.add("lock", 1, -1) and cache.delete("lock")
     assert (cache.dec("set", 3), cache.inc("new", 5)) == (-2, 5)
     assert hours_left(db) == {"default": 1, "set": 2, "add": 3, "many": 4, "never": 9, "new": 9}
 
