@@ -588,14 +588,11 @@ test("a Response of 400 or more is the error of its step, wherever the result ha
   }
 });
 
-test("options in the place of a signal's data get a warning", async () => {
-  const warnings = captureWarnings();
+test("options in the place of a signal's data are refused", async () => {
   const { queue, id } = await pushed();
   await queue.signal(id, "paid", { unique: "event 7", amount: 9 });
   await queue.signal(id, "paid", { unique: "event 7" }, {});
-  expect(warnings()).toEqual([]);
-  await queue.signal(id, "paid", { unique: "event 7" });
-  expect(warnings()).toEqual([expect.stringContaining("{ unique }")]);
+  await expect(queue.signal(id, "paid", { unique: "event 7" })).rejects.toThrow("{ unique }");
 });
 
 test.for([

@@ -5,7 +5,6 @@ import { checkHeaders } from "../headers.js";
 import { toJson } from "../json.js";
 import { CANCEL, checkName } from "./journal.js";
 import type { JobHeaders } from "../net/tracer.js";
-import { warnOnce } from "../options.js";
 import { encode } from "../value.js";
 
 export interface SignalOptions {
@@ -35,9 +34,9 @@ export type SignalArguments<Options> = [data?: unknown, options?: Options | unde
 
 const OPTIONS = ["unique", "optional", "start", "priority", "fairKey", "headers", "signal"];
 
+/** Without `unique`, a repeated signal would count twice. Without `start`, it gets NotFound. */
 const looksLikeOptions = (data: object) =>
-  ["unique", "start"].some((name) => Object.hasOwn(data, name)) &&
-  Object.keys(data).every((name) => OPTIONS.includes(name));
+  Object.hasOwn(data, "unique") && Object.keys(data).every((name) => OPTIONS.includes(name));
 
 /**
  * The fields of `/queue/signal`, without its receiver. Only data that is left out means `true`,
@@ -48,9 +47,8 @@ export function signalFields(signal: string, rest: SignalArguments<TxSignalOptio
   const value = rest.length === 0 ? "true" : toJson(rest[0] ?? null);
   if (value === "null") throw new TypeError("the data of a signal must not be null or undefined");
   if (rest.length === 1 && looksLikeOptions(rest[0] as object)) {
-    warnOnce(
-      "a signal has { unique } or { start } as its data, where they are no options;",
-      "pass the data first, such as true",
+    throw new TypeError(
+      "a signal has { unique } as its data; pass the data first, such as true, and then the options",
     );
   }
   return { signal, value, unique: rest[1]?.unique, optional: rest[1]?.optional };
