@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -66,15 +67,23 @@ func writeLargeFloat(out *jsontext.Encoder, number float64) error {
 	return errors.ErrUnsupported // json continues in its usual way
 }
 
-// refuseOpaque refuses a struct that would become {}, such as most errors. It gets a pointer.
+// refuseOpaque refuses a struct that would become {}, such as most errors, or lose a field of the
+// program's own. It gets a pointer.
 func refuseOpaque(out *jsontext.Encoder, pointer any) error {
 	if _, isTx := pointer.(*Tx); isTx { // a step may return the end of its chain of calls
 		return out.WriteToken(jsontext.Null)
 	}
-	if shape := shapeOf(reflect.TypeOf(pointer).Elem()); !shape.isOpaque || shape.hasMethod || shape.usesOptions {
+	shape := shapeOf(reflect.TypeOf(pointer).Elem())
+	if shape.hasMethod || shape.usesOptions {
 		return errors.ErrUnsupported
 	}
-	return errors.New("it has only unexported fields, which JSON leaves out")
+	if shape.isOpaque {
+		return errors.New("it has only unexported fields, which JSON leaves out")
+	}
+	if name := shape.lostField(reflect.ValueOf(pointer).Elem()); name != "" {
+		return fmt.Errorf("JSON leaves out its unexported field %s; export it, or tag it `json:\"-\"`", name)
+	}
+	return errors.ErrUnsupported
 }
 
 // A shape is what JSON sees of a type.
@@ -84,6 +93,40 @@ type shape struct {
 	usesOptions bool  // it has a method that gets the encoder
 	isOpaque    bool  // it is a struct with only unexported fields
 	fields      []int // of a struct
+	hidden      []reflect.StructField
+}
+
+// lostField returns the name of a hidden field that is set, or "".
+func (s *shape) lostField(value reflect.Value) string {
+	for _, field := range s.hidden {
+		if member, err := value.FieldByIndexErr(field.Index); err == nil && !member.IsZero() {
+			return field.Name
+		}
+	}
+	return ""
+}
+
+// hiddenFields returns the unexported fields that the program could export, and has not tagged "-".
+func hiddenFields(kind reflect.Type) (hidden []reflect.StructField) {
+	if _, isGenerated := reflect.PointerTo(kind).MethodByName("ProtoReflect"); isGenerated {
+		return nil
+	}
+	var tagged []int // the index of the last such field, which those that it embeds follow
+	for _, field := range reflect.VisibleFields(kind) {
+		switch {
+		case tagged != nil && len(field.Index) > len(tagged) && slices.Equal(field.Index[:len(tagged)], tagged):
+		case field.Tag.Get("json") == "-":
+			tagged = field.Index
+		case !field.IsExported() && !field.Anonymous && field.Type.PkgPath() != "sync" && isOwnPackage(field.PkgPath):
+			hidden = append(hidden, field)
+		}
+	}
+	return hidden
+}
+
+func isOwnPackage(path string) bool {
+	info, ok := debug.ReadBuildInfo()
+	return path == "main" || ok && strings.HasPrefix(strings.TrimSuffix(path, "_test")+"/", info.Main.Path+"/")
 }
 
 var shapes sync.Map // for each reflect.Type
@@ -101,7 +144,7 @@ func shapeOf(kind reflect.Type) *shape {
 	s := &shape{hasMethod: hasMethod(pointer), needsAddr: !hasMethod(kind),
 		usesOptions: pointer.Implements(reflect.TypeFor[jsonv2.MarshalerTo]())}
 	if kind.Kind() == reflect.Struct {
-		s.isOpaque = kind.Size() > 0
+		s.isOpaque, s.hidden = kind.Size() > 0, hiddenFields(kind)
 		for i := range kind.NumField() {
 			if field := kind.Field(i); field.IsExported() || field.Anonymous {
 				if s.isOpaque = false; field.Tag.Get("json") != "-" {
@@ -132,7 +175,7 @@ func isPlain(value reflect.Value, depth int) bool {
 		if shape.hasMethod && !shape.usesOptions && (value.CanAddr() || !shape.needsAddr) {
 			return true
 		}
-		if fields = shape.fields; shape.isOpaque || shape.usesOptions {
+		if fields = shape.fields; shape.isOpaque || shape.usesOptions || shape.lostField(value) != "" {
 			return false
 		}
 	}

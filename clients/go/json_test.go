@@ -7,12 +7,36 @@ import (
 	"errors"
 	"math"
 	"reflect"
+	"sync"
 	"testing"
 	"time"
 )
 
+type charge struct {
+	ID    string
+	cents int
+}
+
+func TestJSONLeavesOutFieldsThatHaveNoContentOfTheProgram(t *testing.T) {
+	locked := &struct {
+		charge
+		mu     sync.Mutex
+		secret string `json:"-"`
+	}{secret: "s"}
+	locked.mu.Lock()
+	omitted := struct {
+		charge `json:"-"`
+	}{charge{cents: 3}}
+	for _, data := range []any{locked, omitted, struct{ *charge }{}} {
+		if _, err := marshal(data); err != nil {
+			t.Errorf("%#v: %v", data, err)
+		}
+	}
+}
+
 func TestJSONRefusesDataThatWouldLoseItsContent(t *testing.T) {
-	for _, data := range []any{errors.New("declined"), struct{ total int }{3}, "cut \xc3", math.NaN()} {
+	for _, data := range []any{errors.New("declined"), struct{ total int }{3}, "cut \xc3", math.NaN(),
+		charge{ID: "a", cents: 3}, struct{ *charge }{&charge{cents: 3}}} {
 		if text, err := marshal(map[string]any{"nested": data}); !errors.Is(err, ErrBadRequest) {
 			t.Errorf("%#v has become %s, %v", data, text, err)
 		}

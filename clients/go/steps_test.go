@@ -374,7 +374,7 @@ func TestResultPassesThroughJSONInTheFirstRunToo(t *testing.T) {
 	t.Parallel()
 	type receipt struct {
 		Total  big.Int // its MarshalJSON needs a pointer
-		secret string
+		secret string  `json:"-"`
 	}
 	db, job := popNew(t)
 	ctx := t.Context()

@@ -36,6 +36,23 @@ function lossyType(value: object): string | undefined {
   return Object.keys(value).length === 0 ? type : undefined;
 }
 
+const privateGetters = new WeakMap<object, string[]>();
+
+/** The getters of a class that read a #private field. JSON drops both. */
+function privateGettersOf(prototype: object | null): string[] {
+  if (!prototype || prototype === Object.prototype) return [];
+  const names = privateGetters.get(prototype) ?? [
+    ...Object.entries(Object.getOwnPropertyDescriptors(prototype))
+      .filter(([, member]: [string, { get?: () => unknown }]) =>
+        /this\.#/.test(member.get?.toString() ?? ""),
+      )
+      .map(([name]) => name),
+    ...privateGettersOf(Object.getPrototypeOf(prototype) as object | null),
+  ];
+  privateGetters.set(prototype, names);
+  return names;
+}
+
 /**
  * Whether JSON.stringify and JSON.parse surely keep all of this data. They are four to twenty times
  * faster without a replacer or reviver.
@@ -54,7 +71,8 @@ function isPlain(data: unknown, depth = 0): boolean {
 
 /**
  * Unlike JSON.stringify, this throws a TypeError for data that would lose its content, and takes a
- * bigint. If JSON would empty an object, such as a Response, `replaceLost` may return a substitute.
+ * bigint. If JSON would empty an object, such as a Response, or drop the getter of a #private
+ * field, `replaceLost` may return a substitute.
  */
 export function toJson(
   data: unknown,
@@ -74,7 +92,12 @@ export function toJson(
       return Object.assign({ text: value.value }, value); // JSON leaves getters out.
     }
     const type = lossyType(value);
-    return type ? replaceLost(type, value) : value;
+    if (type) return replaceLost(type, value);
+    const getters = privateGettersOf(Object.getPrototypeOf(value) as object | null);
+    if (getters.length === 0 || value instanceof Payload) return value;
+    const lose = (name: string) =>
+      replaceLost(`${value.constructor.name}, whose '${name}' reads a #private field`, value);
+    return { ...value, ...Object.fromEntries(getters.map((name) => [name, lose(name)])) };
   }
   const text = JSON.stringify(data, isPlain(data) ? undefined : replace) as string | undefined;
   return text ?? refuseType(tagOf(data));

@@ -1,8 +1,24 @@
 import { expect, test } from "vitest";
+import { readResult, writeResult } from "../src/jobs/lost.js";
 import { fromJson, jsonField, toJson } from "../src/json.js";
 import { Entry } from "../src/value.js";
 
+class Charge {
+  id = "a";
+  readonly #cents = 3;
+  get cents() {
+    return this.#cents;
+  }
+}
+
+test("a step's result keeps its public fields, and throws when a private one is used", () => {
+  const charge = readResult(writeResult(new Charge())) as Charge;
+  expect(charge.id).toBe("a");
+  expect(() => charge.cents + 1).toThrow("Charge, whose 'cents' reads a #private field");
+});
+
 test.each([
+  new (class extends Charge {})(),
   new Map([["apple", 2]]),
   new Set(["new"]),
   NaN,
