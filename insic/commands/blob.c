@@ -197,7 +197,7 @@ int command_blob_stat(struct client *client, struct arguments *arguments)
     return error;
 }
 
-/* Only DELETE takes a condition, and only the POST an idempotency key. */
+/* Only DELETE takes a condition, and insic gives only a POST an idempotency key. */
 int command_blob_delete(struct client *client, struct arguments *arguments)
 {
     const char *key = arguments->list[0];

@@ -2699,12 +2699,13 @@ paths:
       summary: Upload a blob
       description: The blob keeps the `Content-Type` of the request, up to 255 characters.
       parameters: [*IfMatch, *IfNoneMatch, *ContentDigest, *ContentMd5, *KeptDisposition,
-                   *KeptCacheControl]
+                   *KeptCacheControl, &blob_key {<<: *IdempotencyKey, x-since: 2.0.0},
+                   &blob_slot {<<: *IdempotencySlot, x-since: 2.0.0}, *IdempotencyEnds]
       requestBody:
         description: Up to `limits.maxBlob` bytes (1 GiB by default), of any type.
         content: {application/octet-stream: {schema: *bytes}}
       responses:
-        <<: *unkeyed_results
+        <<: *write_results
         '200': &uploaded {<<: *Written, headers: {<<: *read_headers, ETag: *ETag}}
         '412': *WrongTag
     delete:
@@ -2712,8 +2713,8 @@ paths:
       operationId: deleteBlob
       tags: [blobs]
       summary: Delete a blob, if it exists
-      parameters: [*IfMatch, *IfNoneMatch]
-      responses: {<<: *unkeyed_results, '412': *WrongTag}
+      parameters: [*IfMatch, *IfNoneMatch, *blob_key, *blob_slot, *IdempotencyEnds]
+      responses: {<<: *unkeyed_results, '412': *WrongTag, '422': *KeyReused}
   /blobs:
     get:
       <<: *list

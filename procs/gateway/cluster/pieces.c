@@ -146,10 +146,11 @@ static void upload_on_outcome(void *arg, const struct inflight_outcome *outcome)
 
 /* The bytes are valid until the next call. */
 static struct entry_part upload_encode(struct upload *upload, enum proc worker,
-                                       const struct command *command)
+                                       struct slice wrapper, const struct command *command)
 {
     struct buf *scratch = &upload->sender->scratch;
     buf_clear(scratch);
+    CHECK(buf_append(scratch, wrapper.data, wrapper.len) == 0);
     CHECK(command_encode(scratch, command) == 0);
     return (struct entry_part){worker, buf_slice(scratch)};
 }
@@ -199,8 +200,8 @@ static int upload_propose(struct upload *upload, const struct upload_entry *entr
 /* Proposes a command whose outcome nobody needs. */
 static void upload_propose_drop(struct upload *upload, enum proc worker, const struct command *drop)
 {
-    const struct upload_entry entry = {.parts = {upload_encode(upload, worker, drop)},
-                                       .part_count = 1};
+    const struct upload_entry entry = {
+        .parts = {upload_encode(upload, worker, (struct slice){}, drop)}, .part_count = 1};
     (void)upload_add(upload, &entry, NULL);
 }
 
@@ -339,10 +340,11 @@ static int command_upload_send_piece(struct command_upload *upload, enum upload_
                                 .offset = part->offset,
                                 .value = slice_of(piece, bytes)};
     gather_buf_read(&part->command, part->offset, piece, bytes);
-    const struct upload_entry entry = {.step = step,
-                                       .parts = {upload_encode(&upload->super, part->worker, &put)},
-                                       .part_count = 1,
-                                       .piece_bytes = bytes};
+    const struct upload_entry entry = {
+        .step = step,
+        .parts = {upload_encode(&upload->super, part->worker, (struct slice){}, &put)},
+        .part_count = 1,
+        .piece_bytes = bytes};
     int error = upload_propose(&upload->super, &entry);
     if (error != 0)
         return error;
@@ -462,7 +464,8 @@ struct blob_upload {
     uint64_t content; /* the index of its BLOB_BEGIN; 0: storage has no such upload */
     uint64_t offset;  /* the piece's offset in the blob */
     struct buf piece;
-    bool has_more; /* the owner has bytes that did not fit into the piece */
+    struct slice wrapper; /* empty until it is finished */
+    bool has_more;        /* the owner has bytes that did not fit into the piece */
     bool is_finished, is_one_of_few;
 };
 
@@ -506,10 +509,11 @@ static int blob_upload_send(struct upload *super, enum upload_step step)
     command.ttl_ms = BLOB_UPLOAD_TTL_TIMES * super->owner.timeout_ms;
     if (step != UPLOAD_OPEN)
         command.blob_bytes = upload->offset + bytes;
-    const struct upload_entry entry = {.step = step,
-                                       .parts = {upload_encode(super, PROC_STORAGE, &command)},
-                                       .part_count = 1,
-                                       .piece_bytes = step == UPLOAD_PIECE ? bytes : 0};
+    const struct upload_entry entry = {
+        .step = step,
+        .parts = {upload_encode(super, PROC_STORAGE, upload->wrapper, &command)},
+        .part_count = 1,
+        .piece_bytes = step == UPLOAD_PIECE ? bytes : 0};
     int error = upload_propose(super, &entry);
     if (error != 0 || step != UPLOAD_PIECE)
         return error;
@@ -604,11 +608,12 @@ size_t blob_upload_push(struct upload *upload, struct slice bytes)
     return bytes.len;
 }
 
-void blob_upload_finish(struct upload *upload)
+void blob_upload_finish(struct upload *upload, struct slice wrapper)
 {
     struct blob_upload *own = blob_upload_of(upload);
     CHECK(!own->has_more);
     own->is_finished = true;
+    own->wrapper = wrapper;
     upload_wake(upload);
 }
 

@@ -135,8 +135,9 @@ bool blob_upload_is_one_of_few(struct upload *upload);
 void blob_upload_name(struct upload *upload, struct slice key, struct slice content_type);
 /* Returns how many bytes it has copied. If these are not all, push the rest after `ready`. */
 size_t blob_upload_push(struct upload *upload, struct slice bytes);
-/* All bytes were pushed. */
-void blob_upload_finish(struct upload *upload);
+/* All bytes were pushed. BLOB_PUT follows the beginning of a wrapper (ipc/command.h), which is
+ * borrowed, and may be empty. */
+void blob_upload_finish(struct upload *upload, struct slice wrapper);
 bool blob_upload_is_finished(struct upload *upload);
 
 #endif

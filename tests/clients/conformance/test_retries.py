@@ -148,7 +148,7 @@ def test_a_read_is_repeated(db, proxy, api):
 
 
 @pytest.mark.also_insic
-def test_what_has_no_idempotency_key_is_not_repeated(connect, db, proxy, api, three, tmp_path):
+def test_what_cannot_be_repeated_safely_is_not_repeated(connect, db, proxy, api, three, tmp_path):
     expect(api.queue_new("jobs"), 200)
     for value in "ab":
         expect(api.push("jobs", value), 200)
@@ -158,12 +158,9 @@ def test_what_has_no_idempotency_key_is_not_repeated(connect, db, proxy, api, th
     for client, op, arguments in (
         (db, "call", {"path": "/queue/pop", "body": {"key": "jobs"}}),
         (db, "blobs.put", {"key": "b", "file": str(source)}),
-        (db, "blobs.delete", {"key": "b"}),
         (db, "call", {"path": "/alias/set"}),
         (root, "admin.create_key", {"name": "once"}),
     ):
-        if (op, db.driver.name) == ("blobs.delete", INSIC):
-            continue  # it uses /blob/delete, which takes a key
         client("get", key="k")  # HTTP libraries repeat by themselves on a connection that was used
         begin = len(proxy.seen())
         proxy.on(is_any, drop_answer)

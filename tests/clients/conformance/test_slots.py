@@ -35,7 +35,7 @@ def send_copy(api, proxy, request, **headers):
     """As if a slow node had kept the request until now."""
     sent = proxy.change_request(request)
     kept = {name: text for name, text in sent.headers.items() if name.startswith("idempotency-")}
-    return api.call("POST", sent.call, sent.body, kept | headers)
+    return api.call(sent.method, sent.call, sent.body, kept | headers)
 
 
 def write_as_clone(api, proxy):
@@ -142,6 +142,23 @@ def test_a_write_that_was_given_up_does_not_undo_a_later_one(connect, api, proxy
         assert send_copy(api, proxy, stuck).error_type == "KEY_REUSED", "a late copy was applied"
         named = [len(ends_of(one)) for one in proxy.seen(is_write)[-len(later) - 1 :]]
         assert named == [0] * (len(later) - 1) + [count, 0], (first, later)
+
+
+def test_a_late_write_of_a_blob_does_not_undo_a_later_one(db, api, proxy, tmp_path):
+    (tmp_path / "source").write_text("content")
+    put = "blobs.put", {"key": "a/b", "file": str(tmp_path / "source")}
+    delete = "blobs.delete", {"key": "a/b"}
+    for first, (op, arguments), status in (delete, put, 200), (put, delete, 404):
+        stuck = give_up(
+            db, proxy, [first] * 2
+        )  # the next write takes one slot, and names the other
+        db(op, **arguments)
+        assert {send_copy(api, proxy, one).error_type for one in stuck} == {"KEY_REUSED"}
+        assert api.blob("GET", "a/b").status == status
+    proxy.on(is_write, drop_answer)
+    db("blobs.delete", key="a/b")
+    db(put[0], **put[1])
+    expect(api.blob("GET", "a/b"), 200)
 
 
 def test_the_calls_of_a_pipeline_end_the_writes_of_their_keys(db, api, proxy):

@@ -315,3 +315,15 @@ def test_an_upload_shares_the_slow_syncs_of_writers(make_cluster):
     metrics = Metrics(expect(node.root().call("GET", "/metrics"), 200).body.decode())
     # The writers cause syncs for as long as the upload takes, so this is a duration.
     expect_below(metrics.get("log_fsync_duration_seconds_count"), len(content) // PIECE, "syncs")
+
+
+@pytest.mark.parametrize("content", [b"small", CONTENT], ids=["one piece", "pieces"])
+def test_a_repeated_write_of_a_blob_does_not_undo_a_later_one(api, content):
+    first = expect(api.blob("PUT", "k", content, Idempotency_Key="put"), 200).json
+    expect(api.blob("DELETE", "k", Idempotency_Key="delete"), 200)
+    expect(api.blob("PUT", "k", b"newer"), 200)
+    expect(api.blob("DELETE", "k", Idempotency_Key="delete"), 200)
+    assert expect(api.blob("PUT", "k", content, Idempotency_Key="put"), 200).json == first
+    for other in ("PUT", "k", content[::-1]), ("PUT", "other", content), ("DELETE", "k"):
+        expect(api.blob(*other, Idempotency_Key="put"), 422, "KEY_REUSED")
+    assert api.blob("GET", "k").body == b"newer"

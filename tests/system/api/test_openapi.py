@@ -239,8 +239,8 @@ def test_each_write_has_the_headers_of_its_row(operations):
             continue
         taken = set()
         is_of_data = row.kind == "WRITE" and row.right.startswith(("MAY_", "BY_CALL"))
-        is_plain = not row.has("KEY_IN_PATH") and not row.has("STREAMS_BODY")
-        if is_of_data and is_plain:
+        is_form = row.has("STREAMS_BODY") and not row.has("KEY_IN_PATH")
+        if is_of_data and not is_form:
             taken |= {"Idempotency-Key", "Idempotency-Slot", "Idempotency-Ends"}
         if ".takes_tags" in row.text:
             taken |= {"If-Match", "If-None-Match"}

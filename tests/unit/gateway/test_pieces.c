@@ -521,7 +521,7 @@ static void blob_on_ready(void *arg)
     const size_t len = client->left < sizeof(zeros) ? client->left : sizeof(zeros);
     client->left -= blob_upload_push(client->upload, slice_of(zeros, len));
     if (client->left == 0 && !client->is_stuck)
-        blob_upload_finish(client->upload);
+        blob_upload_finish(client->upload, (struct slice){});
 }
 
 static int begin_blob(struct blob_client *client, size_t len, uint8_t scope)

@@ -11,6 +11,8 @@ const MOST_STUCK_KEYS = 100;
 /** In seconds. */
 const STUCK_MEMORY = 600;
 const ANY_KEY = "";
+/** A key follows it. Uploads and deletes share their slots. */
+const BLOBS = /^\/blobs\//;
 
 /**
  * The calls that can undo each other, for each kind of data. A lease or a fence guards the other
@@ -58,9 +60,10 @@ const bounded = (keys: Set<unknown>) => (keys.size > MOST_STUCK_KEYS ? new Set([
 const overlap = (some: Set<unknown>, others: Set<unknown>) =>
   some.has(ANY_KEY) || others.has(ANY_KEY) || !some.isDisjointFrom(others);
 
-function subjectsOf(path: string, body: string): Subjects {
+function subjectsOf(path: string, { path: target, body }: HttpRequest): Subjects {
+  if (BLOBS.test(path)) return new Map([[BLOBS, new Set([target])]]);
   type Call = { call?: unknown; key?: unknown; topic?: unknown; do?: unknown } | null;
-  const write = JSON.parse(body) as Call;
+  const write = JSON.parse(typeof body === "string" ? body : "{}") as Call;
   const calls = path === "/transaction" ? [write?.do].flat() : [{ ...write, call: path }];
   const subjects: Subjects = new Map();
   for (const one of calls as (Call | undefined)[]) {
@@ -94,7 +97,7 @@ export class Claim {
   }
 
   get #subjects(): Subjects {
-    return subjectsOf(this.path, typeof this.request.body === "string" ? this.request.body : "{}");
+    return subjectsOf(this.path, this.request);
   }
 
   /** Returns the earlier writes of its slot, and the others that could undo it. */
@@ -158,7 +161,7 @@ export class Slots {
   readonly #stuck = new Set<Stuck>();
 
   take(request: HttpRequest): Claim {
-    const [path = ""] = request.path.split("?", 1);
+    const [path = ""] = BLOBS.exec(request.path) ?? request.path.split("?", 1);
     let idle = this.#idle.get(path);
     if (!idle) this.#idle.set(path, (idle = []));
     return new Claim(path, request, idle, this.#stuck);

@@ -92,12 +92,18 @@ class Request:
 
     @property
     def is_idempotent(self) -> bool:
-        return not self.writes or "Idempotency-Key" in self.headers
+        """An upload is not: the node checks its conditions before it looks at the key."""
+        return not self.writes or ("Idempotency-Key" in self.headers and not self.source)
+
+    @property
+    def can_resend(self) -> bool:
+        """Raises the source's own error, if that has ended the last attempt."""
+        return not self.source or self.source.can_repeat()
 
     @property
     def takes_slot(self) -> bool:
         """The cluster remembers pops and waiting acquisitions only by their key."""
-        return self.writes and self.is_idempotent and not self.wait and self.path != "/queue/pop"
+        return "Idempotency-Key" in self.headers and not self.wait and self.path != "/queue/pop"
 
     @property
     def fits_pipeline(self) -> bool:
@@ -333,7 +339,7 @@ class Failures:
 
     def _can_repeat(self) -> bool:
         request = self._request
-        if request.source and not request.source.can_repeat():
+        if not request.can_resend:
             return False
         return request.is_idempotent or not (request.may_be_written or self._has_foreign_success)
 

@@ -22,6 +22,7 @@ _MAX_ENDS = 16  # the server's limit for Idempotency-Ends
 _MAX_STUCK_KEYS = 100
 _STUCK_SECONDS = 600
 _ANY_KEY = ""
+_BLOBS = "/blobs/"  # a key follows it; uploads and deletes share their slots
 # The calls that can undo each other, for each kind of data. A lease or a fence guards the other
 # writes, and they must not fail for want of a slot that they name.
 _KINDS = (
@@ -34,6 +35,7 @@ _KINDS = (
         r"|/queue/(push|signal|new|delete|move|remove|purge)"
     ),
     r"/events",
+    _BLOBS,
 )
 
 
@@ -56,8 +58,14 @@ def _bounded(keys: set[str]) -> set[str]:
     return {_ANY_KEY} if len(keys) > _MAX_STUCK_KEYS else keys
 
 
+def _call(path: str) -> str:
+    return _BLOBS if path.startswith(_BLOBS) else path
+
+
 def _subjects(path: str, body: bytes | None) -> dict[str, set[str]]:
     """The keys, queues or topics that are written, by kind of data."""
+    if path.startswith(_BLOBS):
+        return {_BLOBS: {path}}
     calls: list[Any] = []
     match json.loads(body or "null"):
         case {"do": list(calls)} if path == "/transaction":
@@ -95,7 +103,7 @@ class Claim:
     def __init__(self, slots: Slots, request: Request) -> None:
         """Adds the headers to the request."""
         self._path, self._body = request.path.partition("?")[0], request.body
-        self._idle, self._stuck = slots.idle.setdefault(self._path, []), slots.stuck
+        self._idle, self._stuck = slots.idle.setdefault(_call(self._path), []), slots.stuck
         try:
             self._slot, last = self._idle.pop()
         except IndexError:
@@ -157,7 +165,7 @@ class Claim:
         """The write takes the place of the earlier one of its slot, which its name ends too."""
         earlier = [one for one in self._stuck.copy() if (one.slot, one.kind) == (self._slot, kind)]
         keys = _bounded(keys.union(*(one.keys for one in earlier)))
-        name = f"{self._path} {self._slot}:{self._number}"
+        name = f"{_call(self._path)} {self._slot}:{self._number}"
         self._stuck[_Stuck(self._slot, kind, name, keys, now())] = None
         for one in earlier:
             self._stuck.pop(one, None)
