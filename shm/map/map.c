@@ -524,6 +524,7 @@ int map_write_begin(struct map *map, MDB_txn **out)
         map->txn = NULL;
         return map_error(map, "txn_begin", error);
     }
+    memset(map->cursors, 0, sizeof(map->cursors));
     map->sum_change = 0;
     map->reserved.data.mv_data = NULL;
     map->in_use = true;

@@ -35,7 +35,8 @@ struct map {
     MDB_env *env;
     MDB_txn *txn; /* reader: kept and renewed; writer: the open one */
     MDB_dbi databases[MAP_DATABASE_COUNT];
-    uint8_t numbers[MAP_HANDLES]; /* database numbers, indexed by handle */
+    MDB_cursor *cursors[MAP_DATABASE_COUNT]; /* of the writer's open transaction, or nullptr */
+    uint8_t numbers[MAP_HANDLES];            /* database numbers, indexed by handle */
     uint64_t applied_index;
     enum map_kind kind;
     bool writable;
