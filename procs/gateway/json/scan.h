@@ -3,36 +3,42 @@
 #ifndef INSI_GATEWAY_JSON_SCAN_H
 #define INSI_GATEWAY_JSON_SCAN_H
 
+#include <endian.h>
 #include <stdint.h>
 #include <string.h>
+#include <sys/param.h>
 
 #define JSON_VECTOR_BYTES ((size_t)16)
 #define JSON_BLOCK_BYTES 64
 
 typedef int8_t json_vector_t __attribute__((vector_size(JSON_VECTOR_BYTES)));
 
-/* Not zero where a byte has to be escaped: below 0x20, '"' or '\\'. Machines compare signed bytes;
- * with the high bit flipped, their order is that of unsigned ones. */
-static inline json_vector_t json_vector_escapes(const uint8_t *at)
+/* Not zero where a run ends: below 0x20, at '"' or '\\', and with is_ascii also beyond ASCII.
+ * Machines compare signed bytes, so those beyond ASCII are negative unless the high bit is flipped. */
+static inline json_vector_t json_vector_ends(const uint8_t *at, bool is_ascii)
 {
+    const int8_t flip = is_ascii ? 0 : INT8_MIN;
     json_vector_t bytes;
     memcpy(&bytes, at, sizeof(bytes));
-    return ((bytes ^ INT8_MIN) < (int8_t)(0x20 ^ INT8_MIN)) | (bytes == '"') | (bytes == '\\');
+    return ((bytes ^ flip) < (int8_t)(0x20 ^ flip)) | (bytes == '"') | (bytes == '\\');
 }
 
-static inline bool json_vector_is_zero(json_vector_t vector)
+/* The place of the first byte that is not zero, or JSON_VECTOR_BYTES. */
+static inline size_t json_vector_first(json_vector_t vector)
 {
     uint64_t words[2];
     memcpy(words, &vector, sizeof(words));
-    return (words[0] | words[1]) == 0;
+    if (words[0] != 0)
+        return (size_t)__builtin_ctzll(le64toh(words[0])) / 8;
+    return words[1] != 0 ? 8 + (size_t)__builtin_ctzll(le64toh(words[1])) / 8 : JSON_VECTOR_BYTES;
 }
 
-static inline bool json_block_is_plain(const uint8_t *at)
+static inline bool json_block_has_end(const uint8_t *at, bool is_ascii)
 {
-    return json_vector_is_zero(json_vector_escapes(at) |
-                               json_vector_escapes(at + JSON_VECTOR_BYTES) |
-                               json_vector_escapes(at + 2 * JSON_VECTOR_BYTES) |
-                               json_vector_escapes(at + 3 * JSON_VECTOR_BYTES));
+    return json_vector_first(
+               json_vector_ends(at, is_ascii) | json_vector_ends(at + JSON_VECTOR_BYTES, is_ascii) |
+               json_vector_ends(at + 2 * JSON_VECTOR_BYTES, is_ascii) |
+               json_vector_ends(at + 3 * JSON_VECTOR_BYTES, is_ascii)) < JSON_VECTOR_BYTES;
 }
 
 static inline bool json_byte_needs_escape(uint8_t byte)
@@ -40,47 +46,36 @@ static inline bool json_byte_needs_escape(uint8_t byte)
     return byte < 0x20 || byte == '"' || byte == '\\';
 }
 
-/* The length of the run from `at` that can be copied as it is. */
-static inline size_t json_plain_run(const uint8_t *at, size_t left)
+[[gnu::always_inline]] static inline size_t json_run(const uint8_t *at, size_t left, bool is_ascii)
 {
     size_t i = 0;
-    while (left - i >= JSON_BLOCK_BYTES && json_block_is_plain(at + i))
+    if (left < JSON_VECTOR_BYTES) {
+        while (i < left && !json_byte_needs_escape(at[i]) && (!is_ascii || at[i] < 0x80))
+            i++;
+        return i;
+    }
+    i = json_vector_first(json_vector_ends(at, is_ascii)); /* most runs are short */
+    if (i < JSON_VECTOR_BYTES)
+        return i;
+    while (left - i >= JSON_BLOCK_BYTES && !json_block_has_end(at + i, is_ascii))
         i += JSON_BLOCK_BYTES;
-    while (left - i >= JSON_VECTOR_BYTES && json_vector_is_zero(json_vector_escapes(at + i)))
-        i += JSON_VECTOR_BYTES;
-    while (i < left && !json_byte_needs_escape(at[i]))
-        i++;
+    for (size_t run = JSON_VECTOR_BYTES; run == JSON_VECTOR_BYTES && i < left; i += run) {
+        i = MIN(i, left - JSON_VECTOR_BYTES); /* the last vector overlaps the one before it */
+        run = json_vector_first(json_vector_ends(at + i, is_ascii));
+    }
     return i;
 }
 
-/* As signed bytes, non-ASCII ones are negative, so one comparison with 0x20 finds them too. */
-static inline json_vector_t json_vector_ends_ascii(const char *at)
+/* The length of the run from `at` that can be copied as it is. */
+static inline size_t json_plain_run(const void *at, size_t left)
 {
-    json_vector_t bytes;
-    memcpy(&bytes, at, sizeof(bytes));
-    return (bytes < 0x20) | (bytes == '"') | (bytes == '\\');
-}
-
-static inline bool json_ends_ascii(char byte)
-{
-    return (int8_t)byte < 0x20 || byte == '"' || byte == '\\';
+    return json_run(at, left, false);
 }
 
 /* The same, but the run also ends at a byte beyond ASCII. */
-static inline size_t json_ascii_run(const char *at, size_t left)
+static inline size_t json_ascii_run(const void *at, size_t left)
 {
-    size_t i = 0;
-    while (left - i >= JSON_BLOCK_BYTES &&
-           json_vector_is_zero(json_vector_ends_ascii(at + i) |
-                               json_vector_ends_ascii(at + i + JSON_VECTOR_BYTES) |
-                               json_vector_ends_ascii(at + i + 2 * JSON_VECTOR_BYTES) |
-                               json_vector_ends_ascii(at + i + 3 * JSON_VECTOR_BYTES)))
-        i += JSON_BLOCK_BYTES;
-    while (left - i >= JSON_VECTOR_BYTES && json_vector_is_zero(json_vector_ends_ascii(at + i)))
-        i += JSON_VECTOR_BYTES;
-    while (i < left && !json_ends_ascii(at[i]))
-        i++;
-    return i;
+    return json_run(at, left, true);
 }
 
 #endif

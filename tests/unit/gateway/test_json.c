@@ -27,8 +27,8 @@ static void round_trip(struct slice text)
 Test(json, every_ascii_byte_comes_back_at_every_place_of_a_block)
 {
     for (unsigned byte = 0; byte < 0x80; byte++) {
-        for (size_t len = 1; len <= 70; len++) {
-            char text[70];
+        for (size_t len = 1; len <= 100; len++) {
+            char text[100];
             memset(text, 'x', sizeof(text));
             text[len - 1] = (char)byte;
             round_trip(slice_of(text, len));
@@ -156,6 +156,21 @@ Test(json, only_text_without_escapes_is_borrowed)
     cr_expect_eq(expect_borrowed_like_whole(value), 0);
     bytes[sizeof(bytes) - 2] = 0xff;
     cr_expect_eq(expect_borrowed_like_whole(value), 0);
+}
+
+Test(json, seconds_have_no_more_digits_than_they_need)
+{
+    struct buf out;
+    buf_init(&out, 64);
+    for (uint64_t ms = 0; ms < 100'000'000'000'000; ms += 1 + ms / 2000) {
+        char expected[32];
+        snprintf(expected, sizeof(expected), "%.15g", (double)ms / 1000);
+        buf_clear(&out);
+        json_put_seconds(&out, nullptr, ms);
+        if (!slice_equal(buf_slice(&out), slice_text(expected)))
+            cr_assert_fail("%.*s instead of %s", (int)out.len, (char *)out.data, expected);
+    }
+    buf_fini(&out);
 }
 
 static int write_everything(struct buf *out)
