@@ -58,7 +58,7 @@ char *mem_copy_string(const char *text)
 
 void *mem_copy(const void *data, unsigned long size)
 {
-    void *memory = mem_alloc(size);
+    void *memory = mem_resize(nullptr, size);
     if (size > 0)
         memcpy(memory, data, size);
     return memory;

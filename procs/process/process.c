@@ -40,10 +40,11 @@
 #include "shm/pages/metrics.h"
 
 #define PROCESS_ARENAS 2 /* malloc arenas: helper threads need none of their own */
-/* Freed blocks above the first size, and free memory above the second at the end of the heap, go
- * back to the system at once. Other processes need the memory that a burst of large values took. */
+/* The heap ends in a spare part, so that a few large values at a time cause no page faults. Large
+ * blocks that do not fit there go back to the system when they are freed, and so does further free
+ * memory at the end. Other processes need the memory that a burst of large values took. */
 #define PROCESS_LARGE_BYTES (512 << 10)
-#define PROCESS_TRIM_BYTES (4 << 20)
+#define PROCESS_SPARE_BYTES (12 << 20)
 #define PROCESS_OOM_SCORE 100 /* added to oom_score_adj: a tenth of the memory */
 
 /* ---- start ---- */
@@ -153,7 +154,7 @@ static void process_guard_memory(void)
 #endif
     mallopt(M_ARENA_MAX, PROCESS_ARENAS);
     mallopt(M_MMAP_THRESHOLD, PROCESS_LARGE_BYTES);
-    mallopt(M_TRIM_THRESHOLD, PROCESS_TRIM_BYTES);
+    mallopt(M_TRIM_THRESHOLD, PROCESS_SPARE_BYTES);
     umask(077);
 }
 
@@ -452,6 +453,8 @@ void process_set_hooks(struct process *process, const struct process_hooks *hook
 
 void process_ready(struct process *process)
 {
+    /* Not earlier: in the heap, calloc would touch the large tables that mostly stay unused. */
+    mallopt(M_TOP_PAD, PROCESS_SPARE_BYTES);
     LOG_INFO("worker_ready");
     process->has_served = true;
     process_send(process, PROC_CONTROL_READY);

@@ -23,7 +23,6 @@
 #define INFLIGHT_ORIGINS 4096
 #define INFLIGHT_FIRST_SEQUENCE 2 /* 1 opens the session */
 #define INFLIGHT_EVERY_WORKER ((1u << PROC_WORKER_COUNT) - 1)
-#define INFLIGHT_SCRATCH_KEEP (64u << 10)
 #define INFLIGHT_RETRY_BYTES (1u << 20) /* bytes per retry, because raft has refused more before */
 
 struct slot {
@@ -57,7 +56,6 @@ struct inflight {
     uint64_t floors[PROC_WORKER_COUNT]; /* no earlier open proposal concerns that worker */
     struct slot *slots;
     uint16_t origins[INFLIGHT_ORIGINS + 1]; /* the last one is for INFLIGHT_NO_ORIGIN */
-    struct buf scratch;
     struct share_ledger count, bytes;
     unsigned parked_count, alive_count;
     bool leader_is_known;
@@ -121,18 +119,18 @@ static void slot_set_alive(struct inflight *inflight, struct slot *slot, uint32_
         timer_set_by(&inflight->renewal_timer, 0);
 }
 
-static int inflight_encode(struct inflight *inflight, const struct entry *entry, struct slot *slot)
+static int slot_encode(struct slot *slot, const struct entry *entry)
 {
-    struct buf *scratch = &inflight->scratch;
-    buf_clear(scratch);
-    int error = entry_encode(scratch, entry);
-    if (error == 0) {
-        slot->entry = mem_copy(scratch->data, scratch->len);
-        slot->len = scratch->len;
+    struct buf bytes;
+    buf_init(&bytes, LIMIT_ENTRY_BYTES);
+    int error = entry_encode(&bytes, entry);
+    if (error != 0) {
+        buf_fini(&bytes);
+        return error;
     }
-    buf_clear(scratch);
-    buf_shrink(scratch, INFLIGHT_SCRATCH_KEEP);
-    return error;
+    slot->entry = mem_resize(bytes.data, bytes.len);
+    slot->len = bytes.len;
+    return 0;
 }
 
 /* ---- the end of a proposal ---- */
@@ -471,7 +469,7 @@ static void inflight_on_renewal_timer(void *arg)
         CHECK(entry_decode(&entry, slice_of(old, slot->len)) == 0);
         entry.session = session;
         slot_forget_results(slot); /* the other workers have aborted their parts */
-        CHECK(inflight_encode(inflight, &entry, slot) == 0);
+        CHECK(slot_encode(slot, &entry) == 0);
         slot_park(inflight, slot, true);
         free(old);
     }
@@ -546,7 +544,7 @@ static int inflight_take(struct inflight *inflight, const struct inflight_write 
         return E_BUSY;
     fresh.sequence = entry.sequence;
     fresh.waiting = fresh.workers;
-    int error = inflight_encode(inflight, &entry, &fresh);
+    int error = slot_encode(&fresh, &entry);
     if (error != 0)
         return error;
     if (!share_ledger_admits(&inflight->bytes, share_of(INFLIGHT_BYTES), write->scope, fresh.len)) {
@@ -761,7 +759,6 @@ struct inflight *inflight_new(uint64_t session, const struct inflight_wire *wire
     timer_init(&inflight->opening_timer, wire->timers, inflight_on_opening_timer, inflight);
     timer_init(&inflight->renewal_timer, wire->timers, inflight_on_renewal_timer, inflight);
     inflight->slots = mem_alloc(INFLIGHT_SLOTS * sizeof(struct slot));
-    buf_init(&inflight->scratch, LIMIT_ENTRY_BYTES);
     return inflight;
 }
 
@@ -786,6 +783,5 @@ void inflight_free(struct inflight **inflight_pointer)
     share_ledger_free(&inflight->count);
     share_ledger_free(&inflight->bytes);
     free(inflight->slots);
-    buf_fini(&inflight->scratch);
     free(inflight);
 }
