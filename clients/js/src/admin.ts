@@ -217,7 +217,7 @@ export class Admin {
   }
 
   async *listKeys(options?: CallOptions): AsyncGenerator<ApiKey, void> {
-    for await (const key of this.#transport.pages("/admin/api/list", {}, options)) {
+    for await (const key of this.#transport.list("/admin/api/list", {}, options)) {
       yield camelCase(key) as ApiKey;
     }
   }

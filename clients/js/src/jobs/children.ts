@@ -140,7 +140,7 @@ export class Call {
 
   async #readParts(): Promise<Part[]> {
     const [{ transport }, key] = [this.#attempt.consumer, this.#ownBatch];
-    return key ? Array.fromAsync(transport.pages<Part>("/queue/batch/results", { key })) : [];
+    return key ? Array.fromAsync(transport.list<Part>("/queue/batch/results", { key })) : [];
   }
 }
 

@@ -88,7 +88,7 @@ export class Run<Data = Untyped> extends JobPayload<Value | undefined, Data> {
 
 export async function* listRuns<Data>(transport: Transport, key: string, options?: RunsOptions) {
   const query = { key, job: options?.job };
-  for await (const body of transport.pages<RunBody>("/queue/runs", query, options)) {
+  for await (const body of transport.list<RunBody>("/queue/runs", query, options)) {
     yield new Run<Data>(body);
   }
 }
