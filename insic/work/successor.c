@@ -1,43 +1,45 @@
 /* successor.c - a pipeline of an ack and a pop. */
 #include "insic/work/successor.h"
 
+#include <inttypes.h>
 #include <string.h>
 #include <sys/param.h>
+#include <unistd.h>
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/hash.h"
 #include "base/model/token.h"
 #include "insic/text/print.h"
 #include "insic/text/value.h"
 
 static constexpr uint64_t SUCCESSOR_ALONE_MS = 60000;
-static constexpr char SUCCESSOR_HEADER[] = "Idempotency-Key: ";
+static constexpr unsigned SUCCESSOR_PAUSE_MS = 200;
 
-/* Gives the call a new key. */
-static void successor_append_call(struct buf *out, const char *path, struct slice body,
-                                  struct successor_key *key)
+static void successor_make_name(char out[SUCCESSOR_NAME_BYTES])
 {
-    char name[TOKEN_SECRET_BYTES];
-    token_secret_new(name);
-    snprintf(key->header, sizeof(key->header), "%s%s", SUCCESSOR_HEADER, name);
-    const char *const parts[] = {"{\"call\":\"", path, "\",\"idempotency_key\":\"", name,
-                                 "\",\"body\":"};
-    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
-        CHECK(buf_append_text(out, parts[i]) == 0);
-    CHECK(buf_append(out, body.data, body.len) == 0 && buf_append_byte(out, '}') == 0);
+    uint8_t bytes[CLIENT_NAME_BYTES];
+    token_random(bytes, sizeof(bytes));
+    hash_hex(bytes, sizeof(bytes), out);
 }
 
+/* The ack has a slot, so that it uses up none of the cluster's keys. */
 static void successor_encode(struct successor *successor, const struct call *ack, struct buf *out)
 {
-    struct buf pop;
-    buf_init(&pop, CLIENT_BODY_BYTES_MAX);
-    value_append_json(&pop, successor->pop);
-    CHECK(buf_append_text(out, "{\"do\":[") == 0);
-    successor_append_call(out, ack->path, buf_slice(ack->text), &successor->ack_key);
-    CHECK(buf_append_byte(out, ',') == 0);
-    successor_append_call(out, "/queue/pop", buf_slice(&pop), &successor->pop_key);
-    CHECK(buf_append_text(out, "]}") == 0);
-    buf_fini(&pop);
+    char key[SUCCESSOR_NAME_BYTES];
+    successor_make_name(key);
+    successor_make_name(successor->pop_key);
+    if (successor->slot_number++ == 0)
+        successor_make_name(successor->slot);
+    CHECK(buf_printf(out,
+                     "{\"do\":[{\"call\":\"%s\",\"idempotency_key\":\"%s\",\"slot\":\"%s:%" PRIu64
+                     "\",\"body\":",
+                     ack->path, key, successor->slot, successor->slot_number) == 0);
+    CHECK(buf_append(out, ack->text->data, ack->text->len) == 0);
+    CHECK(buf_printf(out, "},{\"call\":\"/queue/pop\",\"idempotency_key\":\"%s\",\"body\":",
+                     successor->pop_key) == 0);
+    value_append_json(out, successor->pop);
+    CHECK(buf_append_text(out, "}]}") == 0);
 }
 
 /* Returns the response to a success, or else nullptr. */
@@ -61,7 +63,24 @@ static json_int_t successor_status(const json_t *result)
     return json_integer_value(json_object_get(result, "status"));
 }
 
-bool successor_pop_with(struct successor *successor, struct client *client, struct call *ack,
+/* Repeats the pipeline while the ack gets 503, because only its key shows its outcome. */
+static json_t *successor_send(struct client *client, const struct buf *text)
+{
+    const uint64_t until_ms = clock_boot_ms() + client->options->timeout_ms;
+    const struct call call = {.path = "/pipeline",
+                              .text = text,
+                              .timeout_ms = MIN(client->options->timeout_ms, SUCCESSOR_TIMEOUT_MS),
+                              .is_read = true};
+    for (;; usleep(SUCCESSOR_PAUSE_MS * 1000)) {
+        json_t *answer = successor_call(client, call, nullptr);
+        const json_t *acked = json_array_get(json_object_get(answer, "results"), 0);
+        if (successor_status(acked) != 503 || clock_boot_ms() >= until_ms)
+            return answer;
+        json_decref(answer);
+    }
+}
+
+bool successor_pop_with(struct successor *successor, struct client *client, const struct call *ack,
                         json_t *pop)
 {
     struct buf text;
@@ -69,11 +88,7 @@ bool successor_pop_with(struct successor *successor, struct client *client, stru
     successor->pop = pop;
     successor->sent_ms = clock_boot_ms();
     successor_encode(successor, ack, &text);
-    const struct call call = {.path = "/pipeline",
-                              .text = &text,
-                              .timeout_ms = MIN(client->options->timeout_ms, SUCCESSOR_TIMEOUT_MS),
-                              .is_read = true};
-    json_t *answer = successor_call(client, call, nullptr);
+    json_t *answer = successor_send(client, &text);
     const json_t *results = json_object_get(answer, "results"),
                  *popped = json_array_get(results, 1);
     const json_int_t status = successor_status(popped);
@@ -83,21 +98,23 @@ bool successor_pop_with(struct successor *successor, struct client *client, stru
         successor_give_up(successor);
     if (status == 0 || status == 400) /* a proxy may forbid the path, and 1.3.0 refuses the pop */
         successor->alone_until_ms = clock_boot_ms() + SUCCESSOR_ALONE_MS;
-    const bool is_acked = successor_status(json_array_get(results, 0)) == 200;
-    ack->header = successor->ack_key.header;
-    ack->is_read = true;
+    const json_int_t ack_status = successor_status(json_array_get(results, 0));
+    if (ack_status == 422) /* a clone of this machine has used the slot */
+        successor->slot_number = 0;
     json_decref(answer);
     buf_fini(&text);
-    return is_acked;
+    return ack_status == 200;
 }
 
 void successor_recover(struct successor *successor, struct client *client)
 {
     if (!successor->pop)
         return;
+    char header[sizeof("Idempotency-Key: ") + SUCCESSOR_NAME_BYTES];
+    snprintf(header, sizeof(header), "Idempotency-Key: %s", successor->pop_key);
     const struct call call = {.path = "/queue/pop",
                               .body = json_incref(successor->pop),
-                              .header = successor->pop_key.header,
+                              .header = header,
                               .is_read = true};
     bool is_empty;
     successor->job = successor_call(client, call, &is_empty);

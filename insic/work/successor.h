@@ -1,6 +1,7 @@
 /* successor.h - pops a slot's next job in the request of an ack, so that a job takes one sync.
  *
- * Both calls have idempotency keys. If the pipeline fails, each is repeated alone with its key.
+ * If the pipeline fails, the caller sends the ack alone; its lease lets only one of them succeed.
+ * The pop is repeated with its idempotency key, so a lost response costs its job no attempt.
  * Nothing here reports a failed pop: the slot's next pop meets what lasts.
  */
 #ifndef INSI_INSIC_WORK_SUCCESSOR_H
@@ -10,10 +11,7 @@
 
 constexpr uint64_t SUCCESSOR_TIMEOUT_MS = 6000; /* other writes hold a response up for this long */
 constexpr uint64_t SUCCESSOR_LEASE_MIN_MS = 15000; /* a job in such a response must outlast that */
-
-struct successor_key {
-    char header[64];
-};
+constexpr size_t SUCCESSOR_NAME_BYTES = 2 * CLIENT_NAME_BYTES + 1;
 
 struct successor {    /* zeroed before first use */
     json_t *job;      /* the response to the pop, which the caller may take; nullptr: none */
@@ -23,12 +21,13 @@ struct successor {    /* zeroed before first use */
 
     /* private to successor.c */
     json_t *pop; /* its body, while its outcome is unknown */
-    struct successor_key ack_key, pop_key;
+    char pop_key[SUCCESSOR_NAME_BYTES], slot[SUCCESSOR_NAME_BYTES];
+    uint64_t slot_number; /* of the last ack; 0: there is no slot yet */
 };
 
 /* Sends an ack, whose body is its text, and a pop, whose body it takes. Returns whether the ack has
- * succeeded. If not, the ack has become a call that repeats it. */
-bool successor_pop_with(struct successor *successor, struct client *client, struct call *ack,
+ * succeeded. */
+bool successor_pop_with(struct successor *successor, struct client *client, const struct call *ack,
                         json_t *pop);
 
 /* These two keep the client's `problem`. */

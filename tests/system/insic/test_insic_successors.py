@@ -7,13 +7,14 @@ import threading
 import pytest
 
 from fake_route import Route, await_drained, done, start_worker
-from fake_server import DROP, Answer, FakeServer
+from fake_server import DROP, Answer, FakeServer, answer
 from harness.client import expect
 from harness.wait import until
 from test_insic_work import STOPPING, attempts, fill
 
 ONCE = {"max_attempts": 1, "dead": "dead"}
 FORBIDDEN = Answer(403, b"a page")
+UNKNOWN = answer(results=[{"status": 503, "body": {"error_type": "OUTCOME_UNKNOWN"}}] * 2)
 
 
 class Relay(FakeServer):
@@ -27,9 +28,9 @@ class Relay(FakeServer):
         connection = http.client.HTTPConnection("127.0.0.1", self.node.http_port, timeout=60)
         connection.request(asked.method, asked.target, asked.body, asked.headers)
         with connection.getresponse() as response:
-            answer = Answer(response.status, response.read(), {"Content-Type": "application/json"})
+            result = Answer(response.status, response.read(), {"Content-Type": "application/json"})
         connection.close()
-        return answer
+        return result
 
     def _respond(self, asked):
         if asked.path.endswith("/pipeline"):
@@ -69,17 +70,20 @@ def test_a_short_lease_does_not_wait_in_the_response_to_an_ack(insic, api, relay
     assert relay.names == ["pop", "ack", "pop", "ack", "pop"]
 
 
-@pytest.mark.parametrize("fault", ["forbidden", "replaced", "lost once", "lost"])
+@pytest.mark.parametrize("fault", ["forbidden", "replaced", "election", "lost once", "lost"])
 def test_a_pipeline_that_fails_costs_no_job(insic, api, relay, fault):
     relay.fate = {
         "forbidden": lambda *_: FORBIDDEN,
         "replaced": lambda _, forward: forward() and FORBIDDEN,
+        "election": lambda number, forward: [forward(), UNKNOWN][number == 2],
         "lost once": lambda number, forward: [forward(), DROP][number == 2],
         "lost": lambda _, forward: forward() and DROP,
     }[fault]
     fill(api, *"abcd", **ONCE)
-    assert burst(insic) == "abcd"
-    assert await_drained(api)["completed"] == 4
+    run = insic("work", "q", "--burst", "--", "cat")
+    assert (run.text, await_drained(api)["completed"]) == ("abcd", 4)
+    if fault not in ("replaced", "lost"):  # then insic cannot know that its ack has counted
+        assert (run.status, run.error) == (0, "")
     if fault in ("forbidden", "replaced"):
         assert relay.names.count("pipeline") == 1
 
