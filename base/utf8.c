@@ -78,6 +78,18 @@ bool utf8_is_valid(struct slice text)
            utf8_range_is_valid(text, utf8_boundary(text, done - 1), text.len);
 }
 
+size_t utf8_count(struct slice text)
+{
+    const uint8_t *at = text.data;
+    size_t count = 0, i = 0;
+    for (; text.len - i >= UTF8_VECTOR_BYTES && !utf8_has_high_bit(utf8_load(at + i));
+         i += UTF8_VECTOR_BYTES)
+        count += UTF8_VECTOR_BYTES;
+    for (; i < text.len; i++)
+        count += (at[i] & 0xc0) != 0x80;
+    return count;
+}
+
 size_t utf8_boundary(struct slice text, size_t place)
 {
     const uint8_t *at = text.data;

@@ -1,4 +1,4 @@
-/* utf8.h - validates UTF-8. */
+/* utf8.h - validates and writes UTF-8. */
 #ifndef INSI_BASE_UTF8_H
 #define INSI_BASE_UTF8_H
 
@@ -27,8 +27,28 @@ static inline size_t utf8_sequence(const uint8_t *at, size_t left)
     return len;
 }
 
+/* Writes a code point, and returns its length: up to 4 bytes. */
+static inline unsigned utf8_put(char *to, unsigned point)
+{
+    if (point < 0x80) {
+        to[0] = (char)point;
+        return 1;
+    }
+    unsigned len = point < 0x800 ? 2 : point < 0x10000 ? 3 : 4;
+    for (unsigned i = len - 1; i > 0; i--) {
+        to[i] = (char)(0x80 | (point & 0x3f));
+        point >>= 6;
+    }
+    static const uint8_t leads[] = {0, 0, 0xc0, 0xe0, 0xf0};
+    to[0] = (char)(leads[len] | point);
+    return len;
+}
+
 /* Whether these bytes are UTF-8: no overlong form, no surrogate, nothing beyond U+10FFFF. */
 bool utf8_is_valid(struct slice text);
+
+/* The number of characters: that of the bytes which continue none. */
+size_t utf8_count(struct slice text);
 
 /* Returns the place at which the character with the byte at `place` begins. If a text is cut there,
  * it is valid exactly if both parts are. */

@@ -207,6 +207,7 @@ int command_call(struct client *client, const struct insic_command *command,
                         .raw = arguments_flag(arguments, "--raw"),
                         .is_stale = arguments_flag(arguments, "--stale")};
     bool is_read = command->fields[0].name == NULL;
+    call.takes_raw = is_read && command->type == JSON_STRING && !client->options->json;
     int error = is_read ? command_take_hold(arguments, &call.hold_ms)
                         : call_body(command, arguments, &call.body);
     if (error != 0)

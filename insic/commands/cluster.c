@@ -141,7 +141,7 @@ static void cluster_print_table(const json_t *list, const struct cluster_column 
     if (with_titles)
         print_table(stdout, list, members, titles);
     else
-        print_rows(stdout, list, members, titles);
+        print_rows(stdout, list, members, titles, nullptr);
 }
 
 /* Prints the level of the cluster if the levels of its members differ. */

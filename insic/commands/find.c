@@ -40,7 +40,7 @@ static void find_print(const struct client *client, json_t *rows, bool has_more,
 struct find {
     struct client *client;
     const char *text;
-    char *escaped; /* many programs write the letter é as \u00e9 in JSON */
+    char *escaped; /* many programs write the letter é as \u00e9 in JSON; nullptr: the same */
     uint64_t limit;
     json_t *keyed, *others; /* the rows with exactly that order key, and the other matches */
     bool has_more;
@@ -52,7 +52,8 @@ static bool find_is_in(const struct find *find, const json_t *string)
 {
     const char *at = json_string_value(string);
     for (size_t done = 0; done < json_string_length(string); done += strlen(at + done) + 1)
-        if (strcasestr(at + done, find->text) || strcasestr(at + done, find->escaped))
+        if (strcasestr(at + done, find->text) ||
+            (find->escaped && strcasestr(at + done, find->escaped)))
             return true;
     return false;
 }
@@ -181,14 +182,15 @@ static int find_report(struct find *find)
     return E_NOT_FOUND;
 }
 
-/* Returns the text as it stands within a JSON string of ASCII. The caller frees it. */
+/* Returns the text as it stands within a JSON string of ASCII, if that differs. The caller frees
+ * it. */
 static char *find_escape(const char *text)
 {
     json_t *string = json_string(text);
     char *quoted = json_dumps(string, JSON_ENCODE_ANY | JSON_ENSURE_ASCII);
     CHECK(quoted);
-    char *escaped = strndup(quoted + 1, strlen(quoted) - 2);
-    CHECK(escaped);
+    quoted[strlen(quoted) - 1] = '\0';
+    char *escaped = strcmp(quoted + 1, text) != 0 ? mem_copy_string(quoted + 1) : nullptr;
     free(quoted);
     json_decref(string);
     return escaped;

@@ -166,8 +166,7 @@ int jobs_print_table(struct client *client, struct call call, uint64_t limit,
             print_table_sparse(stdout, rows, table->members, table->titles,
                                continues ? SIZE_MAX : table->fixed, "-");
         } else if (prints) {
-            print_fill_rows(rows, table->members, "-");
-            print_rows(stdout, rows, table->members, table->titles);
+            print_rows(stdout, rows, table->members, table->titles, "-");
         }
         printed += json_array_size(rows);
         json_decref(rows);

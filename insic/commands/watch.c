@@ -13,6 +13,7 @@
 #include "insic/net/following.h"
 #include "insic/net/url.h"
 #include "insic/text/json_text.h"
+#include "insic/text/json_tree.h"
 #include "insic/text/print.h"
 #include "insic/text/terminal.h"
 #include "insic/text/value.h"
@@ -193,7 +194,7 @@ static int watch_on_event(void *arg, const struct sse_event *event)
             following_reach(&watch->following, position_at(index));
         return 0;
     }
-    json_t *frame = json_loadb(event->data.data, event->data.len, JSON_ALLOW_NUL, NULL);
+    json_t *frame = json_tree_read(event->data, nullptr);
     int error = frame ? watch_take_frame(watch, event->data, frame) : client_refuse_answer();
     json_decref(frame);
     return error;

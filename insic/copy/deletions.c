@@ -11,6 +11,7 @@
 #include "base/model/position.h"
 #include "insic/net/sse.h"
 #include "insic/net/url.h"
+#include "insic/text/json_tree.h"
 #include "insic/text/print.h"
 
 #define DELETIONS_WRITES 1000 /* the most writes before the point that are checked */
@@ -35,7 +36,7 @@ static void deletions_take_change(json_t *keys, const json_t *change, json_t *in
 static int deletions_on_event(void *arg, const struct sse_event *event)
 {
     const struct deletions *deletions = arg;
-    json_t *frame = event->has_data ? json_loadb(event->data.data, event->data.len, 0, NULL) : NULL;
+    json_t *frame = event->has_data ? json_tree_read(event->data, nullptr) : NULL;
     json_t *index = json_object_get(frame, "index");
     const json_t *changes = json_object_get(frame, "changes");
     const bool is_reset = json_object_get(frame, "reset") != NULL;

@@ -150,8 +150,11 @@ bool client_refusal_is(const json_t *refusal, const char *type)
     return strcmp(client_text_of(refusal, "error_type"), type) == 0;
 }
 
+/* A raw value is not copied: its member "data" is empty, or null if a proxy may have sent it. */
 static json_t *client_parse_answer(const struct http_answer *answer, bool is_text)
 {
+    if (answer->is_raw)
+        return json_pack("{s:s?}", "data", answer->is_value ? "" : nullptr);
     return is_text ? json_stringn((const char *)answer->body.data, answer->body.len)
                    : http_answer_json(answer);
 }
@@ -271,6 +274,8 @@ static int client_take_answer(struct client *client, const struct call *call,
     } else {
         if (client->options->json && !is_text && !(good && call->keep_quiet))
             print_json_line(stdout, buf_slice(&answer->body));
+        if (answer->is_value && answer->body.len > 0)
+            fwrite(answer->body.data, 1, answer->body.len, stdout);
         if (!good)
             error = client_report_refusal(call, target, answer, json);
     }
@@ -448,7 +453,11 @@ int client_call_member(struct client *client, const struct call *call, const cha
     if (error != 0)
         return error;
     const json_t *value = json_object_get(answer, member);
-    if (!value || json_typeof(value) != type || !value_decode(answer)) {
+    if (call->takes_raw && json_is_null(value)) { /* a proxy may also have dropped the headers */
+        struct call as_json = *call;
+        as_json.takes_raw = false;
+        error = client_call_member(client, &as_json, member, type);
+    } else if (!value || json_typeof(value) != type || !value_decode(answer)) {
         error = client_refuse_answer();
     } else if (!client->options->json) {
         print_json_value(stdout, value);

@@ -82,6 +82,7 @@ struct call {
     bool is_urgent;   /* the caller soon tries again, so the call waits for nothing but responses */
     bool is_read;     /* the call has a body, but any server may get it again without harm */
     bool is_stale;    /* a read that the node answers from its own state */
+    bool takes_raw;   /* client_call_member may get the value without JSON, and print that */
     bool is_leased;   /* a pop with a lease, which takes an idempotency key */
     bool raw;         /* print the member without a newline */
     bool is_text;     /* the response is text: a JSON string in *out, never printed */

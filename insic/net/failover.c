@@ -298,6 +298,7 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
                                    .token = call->token ? call->token : client->token,
                                    .method = call->method,
                                    .header = call->header,
+                                   .takes_raw = call->takes_raw,
                                    .body =
                                        failover->has_waited ? call->without_wait : failover->body,
                                    .upload = call->upload,
@@ -584,7 +585,8 @@ void failover_send(struct client *client, const struct call *call, const struct 
     struct failover failover = {.client = client, .call = call, .body = body};
     const char *query = call->query ? call->query : "";
     const char *stale = query[0] ? "&consistency=stale" : "?consistency=stale";
-    CHECK(asprintf(&failover.query, "%s%s", query, call->is_stale ? stale : "") >= 0);
+    CHECK(asprintf(&failover.query, "%s%s%s", query, call->is_stale ? stale : "",
+                   call->takes_raw ? "&raw=true" : "") >= 0);
     failover.begin_ms = clock_boot_ms();
     failover.timeout_ms = call->timeout_ms ? call->timeout_ms : client->options->timeout_ms;
     failover.deadline_ms =

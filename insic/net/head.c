@@ -8,10 +8,10 @@
 
 #include "base/buf.h"
 
-static const char *const head_names[HEAD_FIELD_COUNT] = {[HEAD_RETRY] = "Retry-After:",
-                                                         [HEAD_NODE] = "Insi-Node:",
-                                                         [HEAD_ABSENT] = "Insi-Absent:",
-                                                         [HEAD_LEARNER] = "Insi-Learner:"};
+static const char *const head_names[HEAD_FIELD_COUNT] = {
+    [HEAD_RETRY] = "Retry-After:",    [HEAD_NODE] = "Insi-Node:",    [HEAD_ABSENT] = "Insi-Absent:",
+    [HEAD_LEARNER] = "Insi-Learner:", [HEAD_TYPE] = "Content-Type:", [HEAD_INDEX] = "Insi-Index:",
+    [HEAD_TTL] = "Insi-TTL:"};
 
 size_t head_on_line(char *line, size_t size, size_t count, void *arg)
 {

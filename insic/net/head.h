@@ -11,7 +11,16 @@
 
 #define HEAD_BYTES_MAX (1u << 20) /* libcurl stores trailers, and some versions have no limit */
 
-enum head_field { HEAD_RETRY, HEAD_NODE, HEAD_ABSENT, HEAD_LEARNER, HEAD_FIELD_COUNT };
+enum head_field {
+    HEAD_RETRY,
+    HEAD_NODE,
+    HEAD_ABSENT,
+    HEAD_LEARNER,
+    HEAD_TYPE,
+    HEAD_INDEX,
+    HEAD_TTL,
+    HEAD_FIELD_COUNT
+};
 
 struct head {
     size_t bytes; /* the size of all lines; above HEAD_BYTES_MAX, the request fails */

@@ -31,8 +31,9 @@
 /* TCP gives up a dead host after the idle time and the number of probes that the system sets. */
 #define HTTP_KEEPALIVE_IDLE_S 15L
 #define HTTP_KEEPALIVE_PROBE_S 5L
-#define HTTP_RETRY_LEAST_MS 100 /* for Retry-After: 0 */
-#define HTTP_POLL_MS 1000       /* as in curl_easy_perform */
+#define HTTP_RECEIVE_BYTES (128L << 10) /* for one system call; libcurl takes 16 KiB */
+#define HTTP_RETRY_LEAST_MS 100         /* for Retry-After: 0 */
+#define HTTP_POLL_MS 1000               /* as in curl_easy_perform */
 
 struct insic_http {
     CURL *easy;
@@ -180,6 +181,7 @@ static void http_set_defaults(struct insic_http *http)
 #else
     HTTP_SET(http, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
 #endif
+    HTTP_SET(http, CURLOPT_BUFFERSIZE, HTTP_RECEIVE_BYTES);
     HTTP_SET(http, CURLOPT_PROXY, "");
     HTTP_SET(http, CURLOPT_PATH_AS_IS, 1L); /* ".." is a valid key of a blob */
     HTTP_SET(http, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
@@ -692,8 +694,14 @@ int http_send(struct insic_http *http, const struct http_request *request,
               struct http_answer *answer)
 {
     struct http_request rest = *request;
-    const int error = http_await_lookup(http, &rest, answer);
-    return error != 0 ? error : http_exchange(http, &rest, NULL, answer);
+    int error = http_await_lookup(http, &rest, answer);
+    error = error != 0 ? error : http_exchange(http, &rest, NULL, answer);
+    const struct head *head = &http->head;
+    const bool may_be_raw = request->takes_raw && answer->status == 200;
+    answer->is_value = may_be_raw && (head->values[HEAD_INDEX][0] || head->values[HEAD_TTL][0]);
+    answer->is_raw = answer->is_value || (may_be_raw && strcmp(head->values[HEAD_TYPE],
+                                                               "application/octet-stream") == 0);
+    return error;
 }
 
 int http_stream(struct insic_http *http, const struct http_request *request,

@@ -66,6 +66,7 @@ struct http_request {
     const char *header;         /* one more; NULL: none */
     const json_t *headers;      /* an array of more; NULL: none */
     const char *last_event_id;  /* the last event of a stream that arrived; NULL: none */
+    bool takes_raw;             /* the query has "raw=true" */
     uint64_t timeout_ms;        /* the limit for the whole request; for a stream, until it begins */
     uint64_t connect_ms;        /* timeout for the connection alone */
     uint64_t stall_ms;          /* give up if no bytes move for this long; 0: never */
@@ -104,6 +105,8 @@ struct http_answer {
      * that it cannot reach, with ", " between them. */
     char node[LIMIT_NODE_ID_BYTES], absent[MISSING_LIST_BYTES];
     bool is_learner; /* from /healthz and /readyz */
+    bool is_raw;     /* a request with takes_raw has got bytes instead of JSON */
+    bool is_value;   /* their headers show that they are from an INSI server */
 };
 
 /* Returns 0 with a response of any status. Otherwise returns E_TIMEOUT, E_PEER_DOWN or E_TOO_LARGE,
@@ -125,11 +128,12 @@ void http_start(struct insic_http *http, const struct http_request *request,
                 struct http_answer *answer);
 bool http_poll(struct insic_http *http, struct http_answer *answer);
 
-/* The body as JSON, which the caller decrefs; NULL if it is not JSON. Strings may contain NUL. */
+/* The body as JSON, which the caller decrefs; NULL unless it is an object. Strings may contain
+ * NUL. */
 json_t *http_answer_json(const struct http_answer *answer);
 
-/* Whether the response is not one of an INSI server: a success that is not a JSON object, or a
- * refusal without an error_type. */
+/* Whether the response is not one of an INSI server: a success that is neither raw nor a JSON
+ * object, or a refusal without an error_type. */
 bool http_answer_is_foreign(const struct http_answer *answer);
 
 /* Whether the response says nothing about the request, so that another server may serve it: a 401,

@@ -3,20 +3,23 @@
 
 #include "base/clock.h"
 #include "insic/net/http.h"
+#include "insic/text/json_tree.h"
 
 #define HTTP_RETRY_TAKES_MS 500 /* with less time, the outcome of a write might remain unknown */
 
 json_t *http_answer_json(const struct http_answer *answer)
 {
-    if (answer->body.len == 0)
-        return NULL;
-    return json_loadb((const char *)answer->body.data, answer->body.len, JSON_ALLOW_NUL, NULL);
+    json_t *json = json_tree_read(buf_slice(&answer->body), nullptr);
+    if (json_is_object(json))
+        return json;
+    json_decref(json);
+    return nullptr;
 }
 
 bool http_answer_is_foreign(const struct http_answer *answer)
 {
     if (answer->status / 100 == 2) /* it may be large, so its first byte decides */
-        return answer->body.len == 0 || answer->body.data[0] != '{';
+        return !answer->is_raw && (answer->body.len == 0 || answer->body.data[0] != '{');
     json_t *json = http_answer_json(answer);
     bool has_type = json_string_length(json_object_get(json, "error_type")) > 0;
     json_decref(json);

@@ -1,8 +1,12 @@
 /* sse.c - the parser of Server-Sent Events. */
 #include "insic/net/sse.h"
 
+#include <sys/param.h>
+
 #define SSE_MARK "\xef\xbb\xbf"
 #define SSE_MARK_BYTES 3
+
+constexpr size_t SSE_PIECE_BYTES = 512; /* searched at once, because lines may have no "\n" */
 
 void sse_init(struct sse *sse, size_t bytes_max, sse_event_fn on_event, void *arg)
 {
@@ -99,10 +103,14 @@ static int sse_take_line(struct sse *sse, struct slice line)
 /* The length of the first line; that of the whole text if the line is incomplete. */
 static size_t sse_line_length(const char *text, size_t len)
 {
-    size_t at = 0;
-    while (at < len && text[at] != '\n' && text[at] != '\r')
-        at++;
-    return at;
+    for (size_t at = 0; at < len; at += SSE_PIECE_BYTES) {
+        const size_t piece = MIN(len - at, SSE_PIECE_BYTES);
+        const char *feed = memchr(text + at, '\n', piece);
+        const char *carriage = memchr(text + at, '\r', feed ? (size_t)(feed - text) - at : piece);
+        if (carriage || feed)
+            return (size_t)((carriage ? carriage : feed) - text);
+    }
+    return len;
 }
 
 /* Skips a byte order mark. Bytes that only begin like one belong to the first line. */

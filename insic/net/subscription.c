@@ -9,6 +9,7 @@
 #include "insic/net/following.h"
 #include "insic/net/url.h"
 #include "insic/text/json_text.h"
+#include "insic/text/json_tree.h"
 #include "insic/text/print.h"
 #include "insic/text/value.h"
 
@@ -33,7 +34,7 @@ static void subscription_print_value(struct slice value, void (*print)(FILE *, c
     struct buf text;
     json_t *string = NULL;
     if (json_text_is_string(value))
-        string = json_loadb(value.data, value.len, JSON_DECODE_ANY | JSON_ALLOW_NUL, NULL);
+        string = json_tree_read(value, nullptr);
     if (string) {
         print(stdout, string);
         json_decref(string);
@@ -52,7 +53,7 @@ static int subscription_print_data(struct slice frame, struct slice data)
         subscription_print_value(data, print_json_value);
         return 0;
     }
-    json_t *event = json_loadb(frame.data, frame.len, 0, NULL);
+    json_t *event = json_tree_read(frame, nullptr);
     int error = event && value_decode(event) ? 0 : client_refuse_answer();
     if (error == 0)
         print_json_value(stdout, json_object_get(event, "data"));

@@ -1,16 +1,21 @@
-/* items.c - see items.h. jansson parses each item; this file parses the text between items. */
+/* items.c - see items.h. This file parses the text between items. */
 #include "insic/text/items.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/check.h"
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/os/file.h"
+#include "base/utf8.h"
 #include "insic/text/input.h"
+#include "insic/text/json_cursor.h"
 #include "insic/text/json_text.h"
+#include "insic/text/json_tree.h"
 #include "insic/text/print.h"
 #include "insic/text/value.h"
 
@@ -19,22 +24,58 @@
 #define ITEMS_JSON_FLAGS                                                                           \
     (JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL | JSON_DECODE_ANY | JSON_DISABLE_EOF_CHECK)
 
+constexpr size_t ITEMS_READ_BYTES = 256 << 10;
+constexpr size_t ITEMS_MARK_BYTES = 3; /* a byte order mark */
+
 /* ---- characters ---- */
 
-static int items_take(struct items *items)
+static struct slice items_unread(const struct items *items)
 {
-    int byte = getc_unlocked(items->file);
-    if (byte == EOF)
-        return EOF;
-    items->bytes++;
-    items->line += byte == '\n';
-    items->column = byte == '\n' ? 0 : items->column + ((byte & 0xc0) != 0x80);
-    return byte;
+    struct slice text = buf_slice(&items->content);
+    slice_cut(&text, items->taken);
+    return text;
+}
+
+/* Reads until this many bytes are unread. False: the file has fewer. */
+static bool items_have(struct items *items, size_t bytes)
+{
+    struct buf *content = &items->content;
+    while (content->len - items->taken < bytes && !items->has_ended) {
+        if (items->taken > 0)
+            buf_consume(content, items->taken);
+        items->taken = 0;
+        const ssize_t got =
+            read(items->fd, buf_reserve(content, ITEMS_READ_BYTES), ITEMS_READ_BYTES);
+        items->cause = got < 0 && errno != EINTR ? errno : 0;
+        items->has_ended = got == 0 || items->cause != 0;
+        content->len += got > 0 ? (size_t)got : 0;
+    }
+    return content->len - items->taken >= bytes;
+}
+
+static void items_skip(struct items *items, size_t bytes)
+{
+    const char *at = items_unread(items).data, *end = at + bytes;
+    for (const char *feed; (feed = memchr(at, '\n', (size_t)(end - at))); at = feed + 1) {
+        items->line++;
+        items->column = 0;
+    }
+    items->column += utf8_count(slice_of(at, (size_t)(end - at)));
+    items->bytes += bytes;
+    items->taken += bytes;
 }
 
 static int items_peek(struct items *items)
 {
-    return ungetc(getc_unlocked(items->file), items->file);
+    return items_have(items, 1) ? items->content.data[items->taken] : EOF;
+}
+
+static int items_take(struct items *items)
+{
+    const int byte = items_peek(items);
+    if (byte != EOF)
+        items_skip(items, 1);
+    return byte;
 }
 
 /* Returns the next character that is not white space, without taking it. */
@@ -55,7 +96,46 @@ static size_t items_feed(void *out, size_t, void *arg)
     return byte != EOF;
 }
 
+/* Reads to the end of the next item, if that is a string, or an object of strings. Returns its
+ * length, or else 0. Its grammar is not checked. */
+static size_t items_measure(struct items *items)
+{
+    const bool is_object = items_peek(items) == '{';
+    bool is_in_string = false;
+    for (size_t len = is_object; len < ITEMS_ITEM_BYTES_MAX && items_have(items, len + 1);) {
+        const struct slice unread = items_unread(items);
+        const char *begin = unread.data;
+        struct cursor cursor = {begin + len, begin + unread.len};
+        const char byte = is_in_string ? '"' : *cursor.at++;
+        if (byte == '"')
+            is_in_string = !cursor_end_string(&cursor);
+        len = (size_t)(cursor.at - begin);
+        if (!is_in_string && byte == (is_object ? '}' : '"'))
+            return len;
+        if (byte != '"' && byte != ':' && byte != ',' && !json_is_blank(byte))
+            break;
+    }
+    return 0;
+}
+
+/* Jansson gets each item that is unusual or wrong, because it words the errors. */
+static json_t *items_parse(struct items *items, json_error_t *problem)
+{
+    const size_t len = items_measure(items);
+    json_t *item = json_tree_try(slice_of(items_unread(items).data, len));
+    if (!item)
+        return json_load_callback(items_feed, items, ITEMS_JSON_FLAGS, problem);
+    items_skip(items, len);
+    return item;
+}
+
 /* ---- errors ---- */
+
+static int items_check_file(const struct items *items)
+{
+    errno = items->cause;
+    return items->cause != 0 ? print_file_error("read", items->name) : 0;
+}
 
 static const char *items_forms(const struct items *items)
 {
@@ -68,8 +148,8 @@ static const char *items_forms(const struct items *items)
 static int items_refuse_at(const struct items *items, uint64_t line, uint64_t column,
                            const char *problem)
 {
-    if (ferror(items->file))
-        return print_file_error("read", items->name);
+    if (items_check_file(items) != 0)
+        return E_IO;
     print_error("Error", "%s:%" PRIu64 ":%" PRIu64 ": not valid JSON: %s", items->name, line,
                 column, problem);
     return E_INVALID;
@@ -169,20 +249,17 @@ static int items_check(const struct items *items, json_t *item, uint64_t line)
 
 int items_open(struct items *items, enum items_kind kind, const char *path, const char *name)
 {
-    unsigned char begin[3];
-    *items = (struct items){.kind = kind, .name = name, .line = 1};
-    int fd = file_open_input(path);
-    if (fd < 0)
+    *items = (struct items){.kind = kind, .name = name, .fd = file_open_input(path), .line = 1};
+    buf_init(&items->content, SIZE_MAX);
+    if (items->fd < 0)
         return print_file_error("read", name);
-    items->file = fdopen(fd, "r");
-    CHECK(items->file);
-    struct slice text = slice_of(begin, fread(begin, 1, sizeof(begin), items->file));
-    if (ferror(items->file))
-        return print_file_error("read", name);
+    items_have(items, ITEMS_MARK_BYTES);
+    struct slice text = items_unread(items);
+    if (items_check_file(items) != 0)
+        return E_IO;
     if (input_skip_mark(&text, name) != 0)
         return E_INVALID;
-    while (text.len > 0) /* glibc and musl take more than one byte back */
-        CHECK(ungetc(begin[--text.len], items->file) != EOF);
+    items->taken = items->content.len - text.len;
     items->is_array = items_skip_space(items) == '[';
     if (items->is_array)
         items_take(items);
@@ -191,9 +268,10 @@ int items_open(struct items *items, enum items_kind kind, const char *path, cons
 
 void items_close(struct items *items)
 {
-    if (items->file)
-        fclose(items->file);
-    items->file = NULL;
+    if (items->fd >= 0)
+        close(items->fd);
+    items->fd = -1;
+    buf_fini(&items->content);
 }
 
 /* Moves to the next item. *is_over: there is none. */
@@ -213,7 +291,7 @@ static int items_advance(struct items *items, bool *is_over)
         items_take(items);
         items_skip_space(items);
     }
-    return ferror(items->file) ? print_file_error("read", items->name) : 0;
+    return items_check_file(items);
 }
 
 int items_next(struct items *items, json_t **out)
@@ -226,7 +304,7 @@ int items_next(struct items *items, json_t **out)
         return error;
     uint64_t line = items->line, column = items->column;
     items->item_begin = items->bytes;
-    json_t *item = json_load_callback(items_feed, items, ITEMS_JSON_FLAGS, &problem);
+    json_t *item = items_parse(items, &problem);
     if (!item && items->bytes - items->item_begin >= ITEMS_ITEM_BYTES_MAX) {
         print_error("Error", "%s:%" PRIu64 ": the item is too large", items->name, line);
         return E_INVALID;

@@ -8,7 +8,8 @@
 
 #include <jansson.h>
 #include <stdint.h>
-#include <stdio.h>
+
+#include "base/buf.h"
 
 enum items_kind {
     ITEMS_KEYS,    /* "a" */
@@ -23,7 +24,11 @@ struct items {
     /* private to items.c */
     enum items_kind kind;
     const char *name;
-    FILE *file;
+    int fd;
+    int cause; /* the errno of a failed read; 0: none */
+    bool has_ended;
+    struct buf content;    /* a part of the file */
+    size_t taken;          /* bytes of it */
     uint64_t line, column; /* position of the last character */
     uint64_t item_begin;   /* in bytes */
     bool is_array;

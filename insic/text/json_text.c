@@ -5,39 +5,14 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-
-struct cursor {
-    const char *at, *end;
-};
-
-static bool json_is_blank(char byte)
-{
-    return byte == ' ' || byte == '\t' || byte == '\n' || byte == '\r';
-}
-
-static void cursor_skip_blanks(struct cursor *cursor)
-{
-    while (cursor->at < cursor->end && json_is_blank(*cursor->at))
-        cursor->at++;
-}
-
-static bool cursor_take(struct cursor *cursor, char byte)
-{
-    cursor_skip_blanks(cursor);
-    if (cursor->at == cursor->end || *cursor->at != byte)
-        return false;
-    cursor->at++;
-    return true;
-}
+#include "insic/text/json_cursor.h"
+#include "insic/text/json_tree.h"
 
 /* Skips a string with both quotes, or everything if it has no end. */
 static void cursor_skip_string(struct cursor *cursor)
 {
     cursor->at++;
-    while (cursor->at < cursor->end && *cursor->at != '"')
-        cursor->at += *cursor->at == '\\' && cursor->at + 1 < cursor->end ? 2 : 1;
-    if (cursor->at < cursor->end)
-        cursor->at++;
+    cursor_end_string(cursor);
 }
 
 /* Takes a value: up to the next comma or closing bracket. */
@@ -184,7 +159,7 @@ bool json_text_check(struct slice text, json_error_t *problem)
     if (text.len > 0)
         memcpy(copy, text.data, text.len);
     json_blank_numbers(copy);
-    json_t *value = json_loadb(copy, text.len, JSON_DECODE_ANY | JSON_ALLOW_NUL, problem);
+    json_t *value = json_tree_read(slice_of(copy, text.len), problem);
     json_decref(value);
     free(copy);
     return value != NULL;

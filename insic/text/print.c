@@ -9,11 +9,13 @@
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "base/check.h"
 #include "base/error.h"
 #include "base/utf8.h"
+#include "insic/text/json_tree.h"
 #include "insic/text/terminal.h"
 
 static char *print_subject;       /* NULL: none */
@@ -25,17 +27,47 @@ static bool print_is_coloured(int fd)
     return isatty(fd) && !(no_color && *no_color) && !(term && strcmp(term, "dumb") == 0);
 }
 
-void print_printable(FILE *out, struct slice text)
+/* Cuts the characters that can be shown from the front of a text. */
+static struct slice print_cut_printable(struct slice *text)
+{
+    const uint8_t *at = text->data;
+    size_t run = 0;
+    for (size_t len; run < text->len; run += len) {
+        len = 1;
+        if (at[run] >= ' ' && at[run] <= '~')
+            continue;
+        len = utf8_sequence(at + run, text->len - run);
+        if (len == 0 || terminal_is_control(slice_of(at + run, len)))
+            break;
+    }
+    return slice_cut(text, run);
+}
+
+static void print_append_printable(struct buf *out, struct slice text)
 {
     while (text.len > 0) {
-        const uint8_t *at = text.data;
-        size_t len = utf8_sequence(at, text.len);
-        if (len == 0 || terminal_is_control(slice_of(at, len)))
-            putc('?', out);
-        else
-            fwrite(at, 1, len, out);
-        slice_cut(&text, len > 0 ? len : 1);
+        const struct slice run = print_cut_printable(&text);
+        buf_append(out, run.data, run.len);
+        if (text.len > 0) {
+            buf_append_byte(out, '?');
+            slice_cut(&text, MAX(utf8_sequence(text.data, text.len), 1));
+        }
     }
+}
+
+static void print_and_free(FILE *out, struct buf *text)
+{
+    if (text->len > 0)
+        fwrite(text->data, 1, text->len, out);
+    buf_fini(text);
+}
+
+void print_printable(FILE *out, struct slice text)
+{
+    struct buf shown;
+    buf_init(&shown, SIZE_MAX);
+    print_append_printable(&shown, text);
+    print_and_free(out, &shown);
 }
 
 void print_set_subject(const char *format, ...)
@@ -132,22 +164,16 @@ void print_progress_end(void)
     print_shows_progress = false;
 }
 
-static char *print_dump(const json_t *value)
-{
-    char *text = json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY | JSON_REAL_PRECISION(15));
-    CHECK(text);
-    return text;
-}
-
 void print_json_value(FILE *out, const json_t *value)
 {
     if (json_is_string(value)) {
         fwrite(json_string_value(value), 1, json_string_length(value), out);
         return;
     }
-    char *text = print_dump(value);
-    fputs(text, out);
-    free(text);
+    struct buf text;
+    buf_init(&text, SIZE_MAX);
+    CHECK(json_tree_write(&text, value) == 0);
+    print_and_free(out, &text);
 }
 
 void print_json_name(FILE *out, const json_t *name)
@@ -164,8 +190,11 @@ void print_json_line(FILE *out, struct slice json)
     size_t len = json.len;
     while (len > 0 && isspace((unsigned char)text[len - 1]))
         len--;
-    for (size_t i = 0; i < len; i++) /* inside strings JSON has no raw line breaks */
-        putc(text[i] == '\n' || text[i] == '\r' ? ' ' : text[i], out);
+    if (len > 0 && !memchr(text, '\n', len) && !memchr(text, '\r', len))
+        fwrite(text, 1, len, out);
+    else
+        for (size_t i = 0; i < len; i++) /* inside strings JSON has no raw line breaks */
+            putc(text[i] == '\n' || text[i] == '\r' ? ' ' : text[i], out);
     putc('\n', out);
 }
 
@@ -181,85 +210,72 @@ void print_members(FILE *out, const json_t *object)
     }
 }
 
-/* A cell as text without control characters. The caller frees it. */
-static char *print_cell(const json_t *value)
-{
-    char *text = NULL;
-    size_t len = 0;
-    FILE *out = open_memstream(&text, &len);
-    CHECK(out);
-    char *other = !value || json_is_null(value) || json_is_string(value) ? NULL : print_dump(value);
-    print_printable(out, other ? slice_text(other)
-                               : slice_of(json_string_value(value), json_string_length(value)));
-    CHECK(fclose(out) == 0);
-    free(other);
-    return text;
-}
-
-/* Counts characters, not bytes, so that columns stay aligned for names in any script. */
-static size_t print_width(const char *text)
-{
-    size_t width = 0;
-    for (; *text; text++)
-        width += ((unsigned char)*text & 0xc0) != 0x80;
-    return width;
-}
-
-static void print_padded(FILE *out, const char *text, size_t width, bool last)
-{
-    fputs(text, out);
-    for (size_t at = print_width(text); !last && at < width + 2; at++)
-        putc(' ', out);
-}
-
 #define PRINT_COLUMNS_MAX 32
 
-/* How wide each column is. Returns how many there are. */
-static size_t print_measure(const json_t *rows, const char *const *members,
-                            const char *const *titles, size_t widths[PRINT_COLUMNS_MAX])
+/* Appends a cell as text without control characters, and a NUL. Returns its width in characters,
+ * so that columns stay aligned for names in any script. */
+static size_t print_add_cell(struct buf *cells, const json_t *value, const char *missing)
 {
-    size_t columns = 0, index;
-    json_t *row;
+    const size_t begin = cells->len;
+    if (!value) {
+        buf_append_text(cells, missing ? missing : "");
+    } else if (json_is_string(value)) {
+        print_append_printable(cells,
+                               slice_of(json_string_value(value), json_string_length(value)));
+    } else if (!json_is_null(value)) {
+        struct buf text;
+        buf_init(&text, SIZE_MAX);
+        CHECK(json_tree_write(&text, value) == 0);
+        print_append_printable(cells, buf_slice(&text));
+        buf_fini(&text);
+    }
+    buf_append_byte(cells, '\0');
+    return utf8_count(slice_of(cells->data + begin, cells->len - begin - 1));
+}
+
+static void print_cells(FILE *out, const json_t *rows, const char *const *members,
+                        const char *const *titles, const char *missing, bool has_titles)
+{
+    size_t widths[PRINT_COLUMNS_MAX], columns = 0;
+    struct buf cells, lines;
+    buf_init(&cells, SIZE_MAX);
+    buf_init(&lines, SIZE_MAX);
     for (; members[columns]; columns++) {
         CHECK(columns < PRINT_COLUMNS_MAX);
-        widths[columns] = print_width(titles[columns]);
-        json_array_foreach(rows, index, row)
-        {
-            char *cell = print_cell(json_object_get(row, members[columns]));
-            size_t width = print_width(cell);
-            widths[columns] = width > widths[columns] ? width : widths[columns];
-            free(cell);
+        widths[columns] = utf8_count(slice_text(titles[columns]));
+        if (has_titles)
+            buf_append(&cells, titles[columns], strlen(titles[columns]) + 1);
+    }
+    for (size_t row = 0; row < json_array_size(rows); row++) {
+        const json_t *object = json_array_get(rows, row);
+        for (size_t i = 0; i < columns; i++) {
+            const size_t width =
+                print_add_cell(&cells, json_object_get(object, members[i]), missing);
+            widths[i] = MAX(width, widths[i]);
         }
     }
-    return columns;
+    for (size_t at = 0, i = 0; at < cells.len; i = i + 1 < columns ? i + 1 : 0) {
+        const struct slice cell = slice_text((const char *)cells.data + at);
+        const size_t gap = i + 1 < columns ? widths[i] + 2 - utf8_count(cell) : 1;
+        buf_append(&lines, cell.data, cell.len);
+        memset(buf_reserve(&lines, gap), i + 1 < columns ? ' ' : '\n', gap);
+        lines.len += gap;
+        at += cell.len + 1;
+    }
+    buf_fini(&cells);
+    print_and_free(out, &lines);
 }
 
 void print_rows(FILE *out, const json_t *rows, const char *const *members,
-                const char *const *titles)
+                const char *const *titles, const char *missing)
 {
-    size_t widths[PRINT_COLUMNS_MAX], index;
-    size_t columns = print_measure(rows, members, titles, widths);
-    json_t *row;
-    json_array_foreach(rows, index, row)
-    {
-        for (size_t i = 0; i < columns; i++) {
-            char *cell = print_cell(json_object_get(row, members[i]));
-            print_padded(out, cell, widths[i], i + 1 == columns);
-            free(cell);
-        }
-        putc('\n', out);
-    }
+    print_cells(out, rows, members, titles, missing, false);
 }
 
 void print_table(FILE *out, const json_t *rows, const char *const *members,
                  const char *const *titles)
 {
-    size_t widths[PRINT_COLUMNS_MAX];
-    size_t columns = print_measure(rows, members, titles, widths);
-    for (size_t i = 0; i < columns; i++)
-        print_padded(out, titles[i], widths[i], i + 1 == columns);
-    putc('\n', out);
-    print_rows(out, rows, members, titles);
+    print_cells(out, rows, members, titles, nullptr, true);
 }
 
 static bool print_has_column(const json_t *rows, const char *member)
@@ -270,15 +286,7 @@ static bool print_has_column(const json_t *rows, const char *member)
     return false;
 }
 
-void print_fill_rows(json_t *rows, const char *const *members, const char *missing)
-{
-    for (; *members; members++)
-        for (size_t row = 0; row < json_array_size(rows); row++)
-            if (!json_object_get(json_array_get(rows, row), *members))
-                json_object_set_new(json_array_get(rows, row), *members, json_string(missing));
-}
-
-void print_table_sparse(FILE *out, json_t *rows, const char *const *members,
+void print_table_sparse(FILE *out, const json_t *rows, const char *const *members,
                         const char *const *titles, size_t fixed, const char *missing)
 {
     const char *shown[PRINT_COLUMNS_MAX + 1] = {0}, *shown_titles[PRINT_COLUMNS_MAX + 1] = {0};
@@ -289,9 +297,7 @@ void print_table_sparse(FILE *out, json_t *rows, const char *const *members,
         shown[count] = members[i];
         shown_titles[count++] = titles[i];
     }
-    if (missing)
-        print_fill_rows(rows, shown, missing);
-    print_table(out, rows, shown, shown_titles);
+    print_cells(out, rows, shown, shown_titles, missing, true);
 }
 
 bool print_failed(void)

@@ -54,15 +54,12 @@ void print_table(FILE *out, const json_t *rows, const char *const *members,
 
 /* Like print_table, but a column after the first `fixed` ones appears only if a row has text for
  * it. Rows that lack its member get `missing` there, unless that is NULL. */
-void print_table_sparse(FILE *out, json_t *rows, const char *const *members,
+void print_table_sparse(FILE *out, const json_t *rows, const char *const *members,
                         const char *const *titles, size_t fixed, const char *missing);
 
-/* Gives `missing` to the rows that lack a member. */
-void print_fill_rows(json_t *rows, const char *const *members, const char *missing);
-
-/* print_table without the line of titles. */
+/* print_table without the line of titles, and with `missing` as above. */
 void print_rows(FILE *out, const json_t *rows, const char *const *members,
-                const char *const *titles);
+                const char *const *titles, const char *missing);
 
 /* Whether stdout is a pipe or socket whose reader has gone. */
 bool print_reader_is_gone(void);

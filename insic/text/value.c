@@ -6,6 +6,7 @@
 #include "base/base64.h"
 #include "base/check.h"
 #include "base/utf8.h"
+#include "insic/text/json_tree.h"
 
 static const char *const value_names[] = {"value", "old_value", "new_value", "data", NULL};
 static const char value_encoding[] = "\"encoding\":\"base64\"";
@@ -69,10 +70,7 @@ void value_shorten(json_t *object)
 void value_append_json(struct buf *out, json_t *object)
 {
     value_encode(object);
-    char *text = json_dumps(object, JSON_COMPACT | JSON_REAL_PRECISION(15));
-    CHECK(text);
-    CHECK(buf_append_text(out, text) == 0);
-    free(text);
+    CHECK(json_tree_write(out, object) == 0);
 }
 
 static bool value_decode_string(json_t *string)

@@ -21,7 +21,7 @@ from typing import NamedTuple
 sys.path.insert(0, str(Path(__file__).parent.parent / "system"))
 
 from sweep_http import Http, Task
-from sweep_insic import Insic
+from sweep_insic import insic
 
 from bench import finish
 from harness import binaries, processes
@@ -132,7 +132,7 @@ def go() -> contextlib.AbstractContextManager[Interface]:
 
 
 INTERFACES = {
-    "insic": lambda: contextlib.nullcontext(Insic()),
+    "insic": lambda: contextlib.nullcontext(insic),
     "python": lambda: library(sys.executable, HERE / "sweep_python.py", "threads"),
     "asyncio": lambda: library(sys.executable, HERE / "sweep_python.py", "asyncio"),
     "typescript": typescript,

@@ -9,7 +9,9 @@ from sweep_http import Task, encode
 
 from harness.binaries import INSIC
 
-STARTS = 10  # the cheapest of this many commands that do nothing is the cost of a start
+STARTS = (
+    3  # the cheapest of this many is the cost of a start, which changes with the machine's load
+)
 
 
 def run(command: list[str], stdin: str = os.devnull, lines: int | None = None) -> float:
@@ -40,7 +42,7 @@ def input_of(task: Task) -> str:
             content = b"\n".join(map(encode, task.items()))
         case "transaction":
             content = json.dumps(task.adds_and_pushes()).encode()
-        case "publish" | "signal":
+        case "signal":
             content = json.dumps(task.value()["value"]).encode()
         case _:
             return task.file
@@ -48,48 +50,44 @@ def input_of(task: Task) -> str:
     return task.file + ".json"
 
 
-class Insic:
-    def __init__(self) -> None:
-        self.start, self.start_of_true = start_of(INSIC, "ping"), start_of("true")
-
-    def __call__(self, task: Task) -> float | None:
-        action, count, key, _, _, argument = task
-        each = {
-            "set": f"set {key} -",
-            "get": f"get {key}",
-            "get-stale": f"get {key} --stale",
-            "cache-set": f"cache set {key} - 10m",
-            "cache-get": f"cache get {key}",
-            "counter": f"atomic add {key} 1",
-            "lock": f"lock {key} -- true",
-            "publish": f"publish {key} -",
-            "blob-put": f"blob put {key} -",
-            "blob-get": f"blob get {key} -",
-            "push": f"queue push {key} -",
-            "push-fair": f"queue push {key} - --fair-key {key}",
-            "pop": f"queue pop {key}",
-            "signal": f"queue signal {key} {argument} go -",
-            "item": f"queue items {key} {argument}",
-        }
-        whole = {
-            "get-many": f"batchget {' '.join(task.keys())}",
-            "set-many": "batchset -",
-            "range": f"iterate prefix {key} --values",
-            "transaction": "transaction -",
-            "watch": f"watch {key}",
-            "subscribe": f"subscribe {key} --after {argument}",
-            "work": f"work {key} --burst -- true",
-            "work-16": f"work {key} --burst --jobs 16 -- true",
-            "items": f"queue items {key}",
-            "find": f"find nowhere --prefix {key}",
-            "export": f"export {key}",
-            "import": "import -",
-            "backup": "backup -",
-        }
-        if not (command := (each | whole).get(action)):
-            return None
-        stdin, lines = input_of(task), count if action in ("watch", "subscribe") else None
-        runs = count if action in each else 1
-        seconds = sum(run([INSIC, *command.split()], stdin, lines) for _ in range(runs))
-        commands = count if command.endswith("-- true") else 0
-        return max(0, seconds - runs * self.start - commands * self.start_of_true)
+def insic(task: Task) -> float | None:
+    action, count, key, _, _, argument = task
+    each = {
+        "set": f"set {key} -",
+        "get": f"get {key}",
+        "get-stale": f"get {key} --stale",
+        "cache-set": f"cache set {key} - 10m",
+        "cache-get": f"cache get {key}",
+        "counter": f"atomic add {key} 1",
+        "lock": f"lock {key} -- true",
+        "publish": f"publish {key} -",
+        "blob-put": f"blob put {key} -",
+        "blob-get": f"blob get {key} -",
+        "push": f"queue push {key} -",
+        "push-fair": f"queue push {key} - --fair-key {key}",
+        "pop": f"queue pop {key}",
+        "signal": f"queue signal {key} {argument} go -",
+        "item": f"queue items {key} {argument}",
+    }
+    whole = {
+        "get-many": f"batchget {' '.join(task.keys())}",
+        "set-many": "batchset -",
+        "range": f"iterate prefix {key} --values",
+        "transaction": "transaction -",
+        "watch": f"watch {key}",
+        "subscribe": f"subscribe {key} --after {argument}",
+        "work": f"work {key} --burst -- true",
+        "work-16": f"work {key} --burst --jobs 16 -- true",
+        "items": f"queue items {key}",
+        "find": f"find nowhere --prefix {key}",
+        "export": f"export {key}",
+        "import": "import -",
+        "backup": "backup -",
+    }
+    if not (command := (each | whole).get(action)):
+        return None
+    stdin, lines = input_of(task), count if action in ("watch", "subscribe") else None
+    runs = count if action in each else 1
+    seconds = sum(run([INSIC, *command.split()], stdin, lines) for _ in range(runs))
+    commands = count if command.endswith("-- true") else 0
+    return max(0, seconds - runs * start_of(INSIC, "ping") - commands * start_of("true"))

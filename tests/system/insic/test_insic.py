@@ -18,7 +18,7 @@ def test_get_prints_the_value_and_a_newline(insic):
         run = insic.at(server, "get", "greeting")
     assert (run.status, run.out, run.err) == (0, b"hello, world\n", b"")
     assert (server.last.method, server.last.path) == ("GET", "/db/api/v1/get")
-    assert server.last.query == {"key": "greeting"}
+    assert server.last.query == {"key": "greeting", "raw": "true"}
     assert server.last.headers["authorization"] == f"Bearer {KEY}"
 
 
@@ -43,7 +43,7 @@ def test_get_of_a_missing_key(insic):
 def test_a_key_arrives_whatever_is_in_it(insic, key):
     with FakeServer(answer(data="v", index=7)) as server:
         assert insic.at(server, "get", key).out == b"v\n"
-        assert server.last.query == {"key": key}
+        assert server.last.query == {"key": key, "raw": "true"}
         assert insic.at(server, "set", key, key).out == b"OK\n"
         assert server.last.json == {"key": key, "value": key}
 

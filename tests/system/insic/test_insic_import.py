@@ -37,6 +37,17 @@ def test_what_was_exported_can_be_imported(shared, shared_cluster, token, insic)
     )
 
 
+def test_an_error_has_its_place_after_items_that_span_many_reads(insic):
+    """The escapes have an odd length, so reads end at each place within them."""
+    item = {"key": "k", "value": '\\"}é\\' * 100_000}
+    line = json.dumps(item, ensure_ascii=False)
+    with FakeServer(DONE) as server:
+        assert insic.at(server, "import", "-", stdin=f"{line}{line}".encode()).status == 0
+        assert [one for batch in sent(server) for one in batch] == [item, item]
+        run = insic.at(server, "import", "-", stdin=f'{line}\n{line}{{"key":x}}'.encode())
+    assert run.status == 2 and f"stdin:2:{len(line) + 8}: not valid JSON" in run.err.decode()
+
+
 def test_if_absent_keeps_what_exists(shared, token, insic):
     server = ["--endpoint", f"http://127.0.0.1:{shared.http_port}", "--key", token]
     items = [{"key": f"k{number:04}", "value": "old"} for number in range(2500)]

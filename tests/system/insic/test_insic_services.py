@@ -72,7 +72,7 @@ def test_a_read_asks_for_the_key_and_prints_what_it_is(insic, arguments, path, m
         run = insic.at(server, *arguments.split())
     assert (run.status, run.text, run.err) == (0, printed, b"")
     assert (server.last.method, server.last.path) == ("GET", "/db/api/v1" + path)
-    assert server.last.query == {"key": "k"}
+    assert server.last.query == {"key": "k"} | ({"raw": "true"} if path == "/cache/get" else {})
 
 
 def test_cache_get_of_what_is_not_there(insic):
@@ -86,7 +86,7 @@ def test_cache_get_reports_a_node_that_does_not_wait(insic):
         run = insic.at(server, "cache", "get", "k", "--wait", "59500ms")
         assert insic.at(server, "cache", "get", "k", "--wait", "61s").status == 2
     assert run.status == 1 and "ended the wait early" in run.error
-    assert [asked.query for asked in server.asked] == [{"key": "k", "wait": "59.500"}]
+    assert [asked.query for asked in server.asked] == [{"key": "k", "raw": "true", "wait": "59.500"}]
 
 
 @pytest.mark.parametrize("ttl", ["", "x", "5", "-5s", "0s", "1.5s", "s", "99999999999999999h"])

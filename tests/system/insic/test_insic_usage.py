@@ -43,7 +43,7 @@ def test_flags_stand_before_and_behind_the_command(insic, server, arguments):
     run = insic(*words)
     assert (run.status, run.err) == (0, b"")
     assert run.out == b'{"data": "v", "index": 1, "value": "1"}\n'
-    assert server.last.token == KEY and server.last.query == {"key": "k"}
+    assert server.last.token == KEY and server.last.query["key"] == "k"
 
 
 @pytest.mark.parametrize(

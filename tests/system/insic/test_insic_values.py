@@ -2,7 +2,7 @@
 
 import pytest
 
-from fake_server import FakeServer, answer, refusal
+from fake_server import Answer, FakeServer, answer, refusal
 from harness.wait import until
 
 TAKES_A_VALUE = [
@@ -41,7 +41,27 @@ def test_only_values_come_from_stdin(insic):
         assert insic.at(server, "set", "-", "v", stdin=b"no").status == 0
         assert server.last.json == {"key": "-", "value": "v"}
         assert insic.at(server, "get", "-", stdin=b"no").status == 0
-        assert server.last.query == {"key": "-"}
+        assert server.last.query["key"] == "-"
+
+
+@pytest.mark.parametrize("value", [b"", b"\xff\0", b'{"data":"other"}'], ids=["empty", "bytes", "json"])
+@pytest.mark.parametrize("space", [[], ["cache"]], ids=["values", "cache"])
+def test_get_prints_a_raw_value(shared, token, insic, space, value):
+    server = ["--endpoint", f"http://127.0.0.1:{shared.http_port}", "--key", token, *space]
+    assert insic(*server, "set", "k", "-", stdin=value).status == 0
+    run = insic(*server, "get", "k", "--stale")
+    assert (run.status, run.out, run.err) == (0, value + b"\n", b"")
+
+
+def test_get_asks_for_json_if_raw_bytes_lack_the_headers_of_a_node(insic):
+    unsure = Answer(body=b'{"data":"other"}', headers={"Content-Type": "application/octet-stream"})
+    with FakeServer(unsure, answer(data="v", index=7)) as server:
+        run = insic.at(server, "get", "k")
+    assert (run.status, run.out, run.err) == (0, b"v\n", b"")
+    assert [asked.query.get("raw") for asked in server.asked] == ["true", None]
+    with FakeServer(Answer(body=b"hello", headers=unsure.headers)) as server:
+        run = insic.at(server, "get", "k")
+    assert (run.status, run.out) == (1, b"") and "INSI server" in run.error
 
 
 def test_a_large_value_comes_from_stdin(insic):
@@ -79,7 +99,7 @@ def test_raw_adds_no_newline(insic, arguments):
 def test_a_key_may_look_like_a_flag_of_the_command(insic):
     with FakeServer(answer(data="a", index=7)) as server:
         assert insic.at(server, "get", "--", "--raw").out == b"a\n"
-        assert server.last.query == {"key": "--raw"}
+        assert server.last.query["key"] == "--raw"
         assert insic.at(server, "get", "--", "--raw", "--raw").out == b"a"
 
 

@@ -1,7 +1,8 @@
-/* scan.h - finds the runs of a string that need no escapes, for the parser and the writer. It
- * checks 64 bytes at a time, with the compiler's vectors. */
-#ifndef INSI_GATEWAY_JSON_SCAN_H
-#define INSI_GATEWAY_JSON_SCAN_H
+/* json_scan.h - the strings of JSON, for the parsers and writers of the gateway and insic: their
+ * escapes, and the runs that need none. It checks up to 64 bytes at a time, with the compiler's
+ * vectors. */
+#ifndef INSI_BASE_JSON_SCAN_H
+#define INSI_BASE_JSON_SCAN_H
 
 #include <endian.h>
 #include <stdint.h>
@@ -76,6 +77,29 @@ static inline size_t json_plain_run(const void *at, size_t left)
 static inline size_t json_ascii_run(const void *at, size_t left)
 {
     return json_run(at, left, true);
+}
+
+/* ---- escapes ---- */
+
+/* The byte for the character after a backslash; 0: it is a 'u', or invalid. */
+static const char json_unescaped[256] = {['"'] = '"',  ['\\'] = '\\', ['/'] = '/',  ['b'] = '\b',
+                                         ['f'] = '\f', ['n'] = '\n',  ['r'] = '\r', ['t'] = '\t'};
+
+/* The character after the backslash; 0: the byte is written as \u00xx, or as it is. */
+static const uint8_t json_shorts[256] = {['\b'] = 'b', ['\f'] = 'f', ['\n'] = 'n', ['\r'] = 'r',
+                                         ['\t'] = 't', ['"'] = '"',  ['\\'] = '\\'};
+
+/* Writes a byte that needs an escape, with these 16 hexadecimal digits. Returns the end. */
+static inline uint8_t *json_put_escape(uint8_t *to, uint8_t byte, const char *digits)
+{
+    *to++ = '\\';
+    if (json_shorts[byte] != 0) {
+        *to++ = json_shorts[byte];
+        return to;
+    }
+    const uint8_t rest[] = {'u', '0', '0', (uint8_t)digits[byte >> 4], (uint8_t)digits[byte & 15]};
+    memcpy(to, rest, sizeof(rest));
+    return to + sizeof(rest);
 }
 
 #endif
