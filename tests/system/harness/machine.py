@@ -59,6 +59,19 @@ class Machine:
         assert run.returncode == 0, f"{command}: {run.stdout}{run.stderr}"
         return run.stdout + run.stderr
 
+    def ip(self, *commands):
+        """With the host's program, which a bare machine lacks."""
+        enter = ["nsenter", f"--target={self.namespace.init}", "--net"]
+        for command in commands:
+            subprocess.run([*enter, "ip", *command.split()], check=True)
+
+    def plug(self, machine, address):
+        """Connects another machine to this one's bridge, whose name must be `switch`."""
+        port = f"to{machine.namespace.init}"
+        cable = f"{port} type veth peer name eth0 netns {machine.namespace.init}"
+        self.ip(f"link add {cable}", f"link set {port} master switch up")
+        machine.ip(f"addr add {address}/24 dev eth0", "link set eth0 up")
+
     def read(self, path):
         with open(self.root + path, encoding="utf-8") as file:
             return file.read()

@@ -49,13 +49,13 @@ class Namespace:
 
     def socket(self, kind):
         """A new IPv4 socket in this namespace."""
-        with _visit(self.path):
+        with visit(self.path):
             return socket.socket(type=kind)
 
     def adopt_thread(self):
         """Moves the calling thread here for the rest of its life."""
         with open(self.path, "rb") as there:
-            _visit(self.path)._set(there.fileno())
+            visit(self.path)._set(there.fileno())
 
     def close(self):
         self.holder.kill()
@@ -198,7 +198,7 @@ def address(number):
     return f"10.77.0.{number + 1}"
 
 
-class _visit:
+class visit:
     """The calling thread is in another network namespace for a while."""
 
     libc = ctypes.CDLL(None, use_errno=True)

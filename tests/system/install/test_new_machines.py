@@ -38,12 +38,6 @@ def copy(source, path, target):
     subprocess.run(["cp", "-r", *files], check=True)
 
 
-def ip(machine, *commands):
-    for command in commands:
-        enter = ["nsenter", f"--target={machine.namespace.init}", "--net"]
-        subprocess.run([*enter, "ip", *command.split()], check=True)
-
-
 @pytest.fixture(scope="module")
 def package(tmp_path_factory):
     if binaries.sanitized() or not (shutil.which("dpkg") and shutil.which("rclone")):
@@ -61,7 +55,7 @@ def desk(package):
             made = stack.enter_context(Machine())
         except Unavailable as reason:
             pytest.skip(f"needs a root of its own (root, overlayfs): {reason}")
-        ip(made, "link add switch up type bridge")
+        made.ip("link add switch up type bridge")
         shutil.copy(package, f"{made.root}/root")
         release = "insi-$(unpacked/usr/bin/insid --version | cut -d ' ' -f 2)"
         paste(made, ["dpkg -x insi_*.deb unpacked", f"mv unpacked/usr {release}"])
@@ -77,10 +71,7 @@ def install(stack, desk, hosts):
     machines, printed = [], ""
     for host, address in hosts.items():
         machine = stack.enter_context(Machine())
-        port = f"to{machine.namespace.init}"
-        cable = f"{port} type veth peer name eth0 netns {machine.namespace.init}"
-        ip(desk, f"link add {cable}", f"link set {port} master switch up")
-        ip(machine, f"addr add {address}/24 dev eth0", "link set eth0 up")
+        desk.plug(machine, address)
         machine.write("/etc/hosts", "127.0.0.1 localhost\n" + records)
         copy(desk, f"prod/{host}", machine)
         copy(desk, paste(desk, ["ls insi_*.deb"]).strip(), machine)
@@ -165,7 +156,7 @@ def test_a_lost_node_is_replaced_under_a_new_name(desk):
         for machine in lost, *others:
             machine.run("service insi start")
         paste(lost, ["insic ready --wait 1m", "insic --root set greeting hello"])
-        ip(lost, "link set eth0 down")
+        lost.ip("link set eth0 down")
 
         renames = "/^defaultLeader/s/node0/node1/; s/node0:/node3:/; s/db0/db3/; s/0.0.1:/0.0.4:/"
         paste(desk, [f"sed -i '{renames}' prod/*/cluster.yaml"])
