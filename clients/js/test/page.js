@@ -89,7 +89,7 @@ export async function resent({ endpoints, token }) {
   const lose = (write) => ((isArmed = true), nameOf(write()));
   const seen = {
     createKey: await lose(() => unlucky.admin.createKey("once")),
-    put: await lose(() => unlucky.blobs.put("mine", "x", { ifAbsent: true })),
+    put: await lose(() => unlucky.blobs.put("mine", "x", { ifAbsent: true }).then(() => "stored")),
     add: await lose(() => unlucky.counter("twice").add(1)),
     refused: await nameOf(db.blobs.put("mine", "x", { ifAbsent: true })),
     keys: [],
