@@ -5,12 +5,13 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/limits.h"
 #include "insic/commands/jobs.h"
 #include "insic/net/url.h"
 #include "insic/text/print.h"
 #include "insic/text/value.h"
 
+/* A gateway serves nobody else while it writes a page, and a search asks for page after page. */
+constexpr uint64_t FIND_PAGE_ITEMS = 250;
 constexpr size_t FIND_FIXED_COLUMNS = 3;
 constexpr size_t FIND_WORKER_COLUMNS = 4;
 
@@ -112,7 +113,7 @@ static int find_in(struct find *find, const char *queue, const char *state)
     int error;
     do {
         json_t *rows = json_array();
-        error = command_fetch_page(find->client, call, LIMIT_SCAN_ITEMS, rows, &after);
+        error = command_fetch_page(find->client, call, FIND_PAGE_ITEMS, rows, &after);
         for (size_t i = 0; i < json_array_size(rows); i++)
             find_take(find, queue, state, json_array_get(rows, i));
         json_decref(rows);
