@@ -15,7 +15,8 @@
 typedef int8_t json_vector_t __attribute__((vector_size(JSON_VECTOR_BYTES)));
 
 /* Not zero where a run ends: below 0x20, at '"' or '\\', and with is_ascii also beyond ASCII.
- * Machines compare signed bytes, so those beyond ASCII are negative unless the high bit is flipped. */
+ * Machines compare signed bytes, so those beyond ASCII are negative unless the high bit is
+ * flipped. */
 static inline json_vector_t json_vector_ends(const uint8_t *at, bool is_ascii)
 {
     const int8_t flip = is_ascii ? 0 : INT8_MIN;
