@@ -531,10 +531,12 @@ class IncompleteBatches(Kind):
             held[batch] = self.take("halves", "half", batch=batch)["id"]
             ok(batches.write(self.api, "seal", batch))
         ok(self.api.nack("halves", held["broken"], dead=True))
+        until(lambda: "wholes~dead" in self.queues("wholes"), "the first batch ends")
         return held["breaking"]
 
     def check(self, held):
         ok(self.api.nack("halves", held, dead=True))
+        until(lambda: len(self.values("wholes~dead")) == 2, "the second batch ends")
         letters = [(one["value"], one["error"]) for one in self.api.all_items("wholes~dead")]
         assert letters == [("broken", "batch: 1 failed"), ("breaking", "batch: 1 failed")]
 
@@ -676,7 +678,8 @@ class LongJournals(Kind):
 
 
 class Messages(Kind):
-    """Signals have started two jobs. One has restarted with an unread message, and one is dead."""
+    """Signals have started two jobs. One is dead. The other has restarted with an unread message,
+    and was copied then."""
 
     since = 13
 
@@ -694,6 +697,10 @@ class Messages(Kind):
         self.send("chat", "2", start="first")
         expect(journals.ack(api, lease, taken=[0], all_read=True), 409, "CONFLICT")
         ok(journals.ack(api, lease, taken=[0], restart="second"))
+        ok(api.queue_new("inbox/copies", lease=HOUR))
+        listed = journals.shown(api, lease["job"], "inbox")
+        copy = {name: listed[name] for name in ("order_key", "journal", "first")}
+        ok(api.push("inbox/copies", listed["value"], **copy))
         return dead, lease["job"]
 
     def check(self, jobs):
@@ -707,6 +714,8 @@ class Messages(Kind):
         self.send("chat", "3", start="other")
         ok(journals.ack(api, lease, taken=[0]))
         has(ok(api.pop("inbox")), job=chat, value="first")
+        [copy] = api.all_items("inbox/copies", journal="true")
+        has(copy, value="second", first={"value": "first"})
 
 
 class FairKeys(Kind):
