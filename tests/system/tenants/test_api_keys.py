@@ -90,7 +90,7 @@ def test_a_key_inherits_from_the_key_that_names_its_scope(tenant):
 
 
 @pytest.mark.parametrize("by", ["key", "id", "scope"])
-def test_shared_data_is_deleted_only_on_purpose(tenant, by):
+def test_shared_data_is_deleted_only_on_purpose(shared, tenant, by):
     other = tenant.key()
     named = {by: {"key": other.token, "id": other.id, "scope": tenant.scope}[by]}
     expect(other.set("k", "v"), 200)
@@ -98,6 +98,8 @@ def test_shared_data_is_deleted_only_on_purpose(tenant, by):
     assert other.ping().status == (401 if by == "key" else 200) and tenant.owner.get("k").data == "v"
     if by == "key":
         assert answer.json["data_kept"] is True
+        shared.log.wait_for("data_kept", index=answer.json["index"])
+        shared.log.wait_for("audit", index=answer.json["index"], scope=tenant.scope)
         named = {by: tenant.owner.token}
     expect(delete(tenant, **named, data=True), 200)
     assert [client.get("k").status for client in (tenant.owner, other)] == [401, 401]
