@@ -1,3 +1,4 @@
+import builtins
 import json
 import math
 import signal
@@ -15,6 +16,13 @@ KEYS = [7, -7, 1.5, 1e100, -1e-100, True, False, None, signal.SIGINT]
 def test_data_that_would_lose_its_content_is_refused(data):
     with pytest.raises((TypeError, ValueError)):
         to_json({"nested": [(data,)]})
+
+
+def test_a_frozendict_is_checked_like_a_dict():
+    frozen = getattr(builtins, "frozendict", dict)  # Python 3.15
+    for data in frozen({7: 1}), frozen(nested={7: 1}):
+        with pytest.raises(TypeError, match="keys in JSON must be str"):
+            to_json(data)
 
 
 def test_a_text_that_looks_like_such_a_key_passes():

@@ -5,9 +5,11 @@ All three libraries read the same texts. `json.loads` reads them without any los
 
 import json
 import re
+from collections.abc import Mapping
 
 ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 _SCALARS, _SEQUENCES = (str, int, float, type(None)), (list, tuple)
+_MAPPINGS = (dict, Mapping)  # the first is faster, but a frozendict is no dict
 _MAY_BE_CONVERTED = re.compile(r'"(?:-?[0-9][0-9.e+-]*|true|false|null)":')
 
 
@@ -33,7 +35,7 @@ def _check_keys(data: object) -> None:
             continue
         if isinstance(value, _SEQUENCES):
             unchecked += value
-        elif isinstance(value, dict):
+        elif isinstance(value, _MAPPINGS):
             for key in value:
                 if not isinstance(key, str):
                     raise TypeError(f"keys in JSON must be str, not {type(key).__name__}")
