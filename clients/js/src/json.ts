@@ -55,17 +55,21 @@ function privateGettersOf(prototype: object | null): string[] {
 
 /**
  * Whether JSON.stringify and JSON.parse surely keep all of this data. They are four to twenty times
- * faster without a replacer or reviver.
+ * faster without a replacer or reviver. Data that was just parsed needs no search for getters.
  */
-function isPlain(data: unknown, depth = 0): boolean {
+function isPlain(data: unknown, isParsed = false, depth = 0): boolean {
   if (typeof data === "number") return Math.abs(data) <= Number.MAX_SAFE_INTEGER;
   if (typeof data !== "object") return typeof data !== "bigint" && typeof data !== "function";
   if (data === null) return true;
   const members = data as Record<string, unknown>;
   if (depth > DEEPEST_PLAIN || members.toJSON !== undefined) return false;
-  if (Array.isArray(data)) return data.every((item) => isPlain(item, depth + 1));
+  if (Array.isArray(data)) return data.every((item) => isPlain(item, isParsed, depth + 1));
   if (Object.getPrototypeOf(data) !== Object.prototype) return false;
-  for (const name in members) if (!isPlain(members[name], depth + 1)) return false;
+  for (const name in members) {
+    // A getter may give JSON.stringify another value than it gives this check.
+    if (!isParsed && Object.getOwnPropertyDescriptor(members, name)?.get) return false;
+    if (!isPlain(members[name], isParsed, depth + 1)) return false;
+  }
   return true;
 }
 
@@ -106,7 +110,7 @@ export function toJson(
 /** `read` gets the text of each number that is too large to be exact. */
 function parseLarge(text: string, read: (source: string) => unknown): unknown {
   const data: unknown = JSON.parse(text);
-  if (isPlain(data)) return data;
+  if (isPlain(data, true)) return data;
   return parse(text, (_, value, { source }) => (isUnsafe(value) ? read(source) : value));
 }
 

@@ -61,6 +61,17 @@ test("JSON refuses a cycle, and keeps a large integer at any depth", () => {
   }
 });
 
+test("JSON reads a getter once, so it writes what it has checked", () => {
+  const values = [1, NaN];
+  const data = {
+    get price() {
+      return values.shift();
+    },
+  };
+  expect(toJson([data])).toBe('[{"price":1}]');
+  expect(() => toJson([data])).toThrow("cannot hold NaN");
+});
+
 test("JSON checks what toJSON returns", () => {
   expect(() => toJson([Object.assign([], { toJSON: () => NaN })])).toThrow("cannot hold NaN");
 });
