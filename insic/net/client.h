@@ -63,6 +63,7 @@ struct call {
     const struct buf *text;     /* POST body as JSON text; if NULL too: a GET */
     const char *method;         /* "DELETE", with an empty text; NULL: GET, POST or PUT */
     const char *header;         /* one more, such as "If-Match: *"; NULL: none */
+    const char *key, *slot;     /* of the item of a pipeline that it repeats; NULL: new ones */
     struct http_upload *upload; /* PUT body; --timeout then limits each pause */
     const char *token;          /* NULL: the client's */
     const char *missing;        /* message for 404 NOT_FOUND; NULL: use the server's */

@@ -592,8 +592,12 @@ void failover_send(struct client *client, const struct call *call, const struct 
     failover.deadline_ms =
         failover.begin_ms +
         (call->line_ms > 0 ? call->line_ms : failover.timeout_ms + call->hold_ms);
-    if (!call->is_read && failover_takes_key(call, body))
+    if (call->key) {
+        snprintf(failover.key, sizeof(failover.key), "%s", call->key);
+        snprintf(failover.slot, sizeof(failover.slot), "%s", call->slot ? call->slot : "");
+    } else if (!call->is_read && failover_takes_key(call, body)) {
         failover_take_key(&failover);
+    }
     bool has_one_connection = client->targets.count == 1 && client->has_called;
     if (has_one_connection && call->is_urgent)
         http_disconnect(client->http);

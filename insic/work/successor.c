@@ -24,17 +24,19 @@ static void successor_make_name(char out[SUCCESSOR_NAME_BYTES])
 }
 
 /* The ack has a slot, so that it uses up none of the cluster's keys. */
-static void successor_encode(struct successor *successor, const struct call *ack, struct buf *out)
+static void successor_encode(struct successor *successor, struct call *ack, struct buf *out)
 {
-    char key[SUCCESSOR_NAME_BYTES];
-    successor_make_name(key);
+    successor_make_name(successor->ack_key);
     successor_make_name(successor->pop_key);
     if (successor->slot_number++ == 0)
         successor_make_name(successor->slot);
-    CHECK(buf_printf(out,
-                     "{\"do\":[{\"call\":\"%s\",\"idempotency_key\":\"%s\",\"slot\":\"%s:%" PRIu64
-                     "\",\"body\":",
-                     ack->path, key, successor->slot, successor->slot_number) == 0);
+    snprintf(successor->ack_slot, sizeof(successor->ack_slot), "%s:%" PRIu64, successor->slot,
+             successor->slot_number);
+    ack->key = successor->ack_key;
+    ack->slot = successor->ack_slot;
+    CHECK(buf_printf(
+              out, "{\"do\":[{\"call\":\"%s\",\"idempotency_key\":\"%s\",\"slot\":\"%s\",\"body\":",
+              ack->path, ack->key, ack->slot) == 0);
     CHECK(buf_append(out, ack->text->data, ack->text->len) == 0);
     CHECK(buf_printf(out, "},{\"call\":\"/queue/pop\",\"idempotency_key\":\"%s\",\"body\":",
                      successor->pop_key) == 0);
@@ -80,7 +82,7 @@ static json_t *successor_send(struct client *client, const struct buf *text)
     }
 }
 
-bool successor_pop_with(struct successor *successor, struct client *client, const struct call *ack,
+bool successor_pop_with(struct successor *successor, struct client *client, struct call *ack,
                         json_t *pop)
 {
     struct buf text;
@@ -94,7 +96,7 @@ bool successor_pop_with(struct successor *successor, struct client *client, cons
     const json_int_t status = successor_status(popped);
     if (status == 200)
         successor->job = json_incref(json_object_get(popped, "body"));
-    if (status > 0 && status < 500)
+    if (status > 0 && status < 500 && status != 429) /* that may only refuse a repetition */
         successor_give_up(successor);
     if (status == 0 || status == 400) /* a proxy may forbid the path, and 1.3.0 refuses the pop */
         successor->alone_until_ms = clock_boot_ms() + SUCCESSOR_ALONE_MS;
@@ -110,12 +112,10 @@ void successor_recover(struct successor *successor, struct client *client)
 {
     if (!successor->pop)
         return;
-    char header[sizeof("Idempotency-Key: ") + SUCCESSOR_NAME_BYTES];
-    snprintf(header, sizeof(header), "Idempotency-Key: %s", successor->pop_key);
     const struct call call = {.path = "/queue/pop",
                               .body = json_incref(successor->pop),
-                              .header = header,
-                              .is_read = true};
+                              .key = successor->pop_key,
+                              .is_leased = true};
     bool is_empty;
     successor->job = successor_call(client, call, &is_empty);
     if (successor->job || is_empty)

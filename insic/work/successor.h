@@ -1,7 +1,7 @@
 /* successor.h - pops a slot's next job in the request of an ack, so that a job takes one sync.
  *
- * If the pipeline fails, the caller sends the ack alone; its lease lets only one of them succeed.
- * The pop is repeated with its idempotency key, so a lost response costs its job no attempt.
+ * If the pipeline fails, both calls are repeated alone, with their idempotency keys. So a lost
+ * response neither looks like a lost lease, nor costs the next job an attempt.
  * Nothing here reports a failed pop: the slot's next pop meets what lasts.
  */
 #ifndef INSI_INSIC_WORK_SUCCESSOR_H
@@ -21,13 +21,14 @@ struct successor {    /* zeroed before first use */
 
     /* private to successor.c */
     json_t *pop; /* its body, while its outcome is unknown */
-    char pop_key[SUCCESSOR_NAME_BYTES], slot[SUCCESSOR_NAME_BYTES];
-    uint64_t slot_number; /* of the last ack; 0: there is no slot yet */
+    char pop_key[SUCCESSOR_NAME_BYTES], ack_key[SUCCESSOR_NAME_BYTES], slot[SUCCESSOR_NAME_BYTES];
+    char ack_slot[SUCCESSOR_NAME_BYTES + 21]; /* "<slot>:<slot_number>" */
+    uint64_t slot_number;                     /* of the last ack; 0: there is no slot yet */
 };
 
 /* Sends an ack, whose body is its text, and a pop, whose body it takes. Returns whether the ack has
- * succeeded. */
-bool successor_pop_with(struct successor *successor, struct client *client, const struct call *ack,
+ * succeeded. If not, the caller sends `ack` alone, which then has the key and the slot. */
+bool successor_pop_with(struct successor *successor, struct client *client, struct call *ack,
                         json_t *pop);
 
 /* These two keep the client's `problem`. */

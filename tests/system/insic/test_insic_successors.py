@@ -15,6 +15,7 @@ from test_insic_work import STOPPING, attempts, fill
 ONCE = {"max_attempts": 1, "dead": "dead"}
 FORBIDDEN = Answer(403, b"a page")
 UNKNOWN = answer(results=[{"status": 503, "body": {"error_type": "OUTCOME_UNKNOWN"}}] * 2)
+LIMITED = answer(results=[{"status": 429, "body": {"error_type": "RATE_LIMITED"}}] * 2)
 
 
 class Relay(FakeServer):
@@ -70,22 +71,35 @@ def test_a_short_lease_does_not_wait_in_the_response_to_an_ack(insic, api, relay
     assert relay.names == ["pop", "ack", "pop", "ack", "pop"]
 
 
-@pytest.mark.parametrize("fault", ["forbidden", "replaced", "election", "lost once", "lost"])
+@pytest.mark.parametrize(
+    "fault", ["forbidden", "replaced", "election", "limited", "lost once", "lost"]
+)
 def test_a_pipeline_that_fails_costs_no_job(insic, api, relay, fault):
     relay.fate = {
         "forbidden": lambda *_: FORBIDDEN,
         "replaced": lambda _, forward: forward() and FORBIDDEN,
         "election": lambda number, forward: [forward(), UNKNOWN][number == 2],
+        "limited": lambda number, forward: (forward() and UNKNOWN) if number == 1 else LIMITED,
         "lost once": lambda number, forward: [forward(), DROP][number == 2],
         "lost": lambda _, forward: forward() and DROP,
     }[fault]
     fill(api, *"abcd", **ONCE)
     run = insic("work", "q", "--burst", "--", "cat")
     assert (run.text, await_drained(api)["completed"]) == ("abcd", 4)
-    if fault not in ("replaced", "lost"):  # then insic cannot know that its ack has counted
-        assert (run.status, run.error) == (0, "")
+    assert (run.status, run.error) == (0, "")
     if fault in ("forbidden", "replaced"):
         assert relay.names.count("pipeline") == 1
+
+
+def test_a_commit_whose_response_is_lost_counts_as_done(insic, api, relay):
+    relay.fate = lambda _, forward: forward() and Answer(502, b"a page")
+    fill(api, *"ab", **ONCE)
+    with Route() as route:
+        route.script = {"a": [done({"call": "/append", "key": "log", "value": "a"})]}
+        with start_worker(insic, route, "--burst") as running:
+            run = running.end()
+    assert (run.status, run.error, api.get("log").json["data"]) == (0, "", "a")
+    assert relay.names == ["pop", "pipeline", "transaction", "pop", "ack", "pop"]
 
 
 def test_a_stop_waits_for_the_pop_and_gives_its_job_back(insic, api, relay):

@@ -88,7 +88,7 @@ class Script(FakeServer):
     def _respond(self, asked):
         name = self._name(asked)
         if name == "pipeline":
-            return answer(results=[{"status": 429}] * 2)
+            return answer(results=[{"status": 403}] * 2)
         left = self.left.get(name)
         response = left.pop(0) if left else HANG if name == "pop" else OK
         return response() if callable(response) else response
