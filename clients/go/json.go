@@ -92,6 +92,7 @@ type shape struct {
 	needsAddr   bool  // the type itself lacks that method
 	usesOptions bool  // it has a method that gets the encoder
 	isOpaque    bool  // it is a struct with only unexported fields
+	hidesMethod bool  // of an embedded struct, whose fields JSON then writes instead
 	fields      []int // of a struct
 	hidden      []reflect.StructField
 }
@@ -147,6 +148,8 @@ func shapeOf(kind reflect.Type) *shape {
 		s.isOpaque, s.hidden = kind.Size() > 0, hiddenFields(kind)
 		for i := range kind.NumField() {
 			if field := kind.Field(i); field.IsExported() || field.Anonymous {
+				embedsMethod := field.Anonymous && (hasMethod(field.Type) || hasMethod(reflect.PointerTo(field.Type)))
+				s.hidesMethod = s.hidesMethod || embedsMethod
 				if s.isOpaque = false; field.Tag.Get("json") != "-" {
 					s.fields = append(s.fields, i)
 				}
@@ -175,7 +178,7 @@ func isPlain(value reflect.Value, depth int) bool {
 		if shape.hasMethod && !shape.usesOptions && (value.CanAddr() || !shape.needsAddr) {
 			return true
 		}
-		if fields = shape.fields; shape.isOpaque || shape.usesOptions || shape.lostField(value) != "" {
+		if fields = shape.fields; shape.isOpaque || shape.usesOptions || shape.hidesMethod || shape.lostField(value) != "" {
 			return false
 		}
 	}

@@ -55,6 +55,15 @@ func (b byEncoder) MarshalJSONTo(out *jsontext.Encoder) error {
 
 type embedded struct{ Inner any }
 
+type byValue struct{ Inner any }
+
+func (byValue) MarshalJSON() ([]byte, error) { return []byte("1"), nil }
+
+type ambiguous struct { // so it has no MarshalJSON
+	byValue
+	*byPointer
+}
+
 func TestJSONSkipsItsChecksOnlyWhereTheyChangeNothing(t *testing.T) {
 	type grams float64
 	leaves := []any{nil, 1, "a", 0.5, 1e20, grams(1e20), []float64{1e20}, []byte("a"), time.Time{}, struct{}{},
@@ -68,6 +77,7 @@ func TestJSONSkipsItsChecksOnlyWhereTheyChangeNothing(t *testing.T) {
 		func(v any) any { return struct{ A, B any }{1, v} },
 		func(v any) any { return struct{ embedded }{embedded{v}} },
 		func(v any) any { return byEncoder{v} },
+		func(v any) any { return ambiguous{byValue: byValue{v}} },
 	}
 	for _, leaf := range leaves {
 		for _, outer := range wrappers {
