@@ -309,6 +309,24 @@ def test_the_acks_of_a_worker_are_batched_and_survive_a_lost_answer(db, api, pro
     assert {request.status for request in proxy.seen(has("/queue/ack"))} == {None, 200}
 
 
+def test_stale_reads_are_batched_apart_from_those_that_need_a_leader(db, proxy):
+    db("set", key="k", value="1")
+
+    def start(number):
+        return db.start("get", key="k", stale=bool(number % 2))
+
+    def kinds():
+        return {
+            frozenset(call.query.get("consistency") for call in one.calls)
+            for one in proxy.pipelines[:]
+        }
+
+    jam = Jam(proxy)
+    entries = jam.results(jam.pile_up(start, lambda: len(kinds()) > 1))
+    assert kinds() == {frozenset(["stale"]), frozenset([None])}
+    assert {entry["value"] for entry in entries} == {"1"}
+
+
 def test_reads_that_are_too_large_together_are_sent_alone(db, proxy):
     db("set", key="k", value="1")
     proxy.always(lambda request: not request.is_alone, reply(TOO_LARGE))

@@ -28,6 +28,8 @@ def test_a_leader_reads_with_either_follower_but_not_alone(make_three):
         expect(root.get_path("/readyz"), 503, "NO_LEADER")
         assert 1.5 <= time.monotonic() - began < 30  # the longest wait, for distant nodes
         expect(root.get("key", consistency="stale"), 200)
+        stale = {"do": [{"call": "/get?key=key&consistency=stale"}]}
+        assert expect(root.post("/pipeline", stale), 200).json["results"][0]["status"] == 200
         for follower in first, second:
             follower.signal_worker("raft", signal.SIGCONT)
         until(lambda: root.get("key").status == 200, "a follower answers again")

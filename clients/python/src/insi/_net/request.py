@@ -106,9 +106,15 @@ class Request:
         return "Idempotency-Key" in self.headers and not self.wait and self.path != "/queue/pop"
 
     @property
+    def kind(self) -> str:
+        """Only calls of one kind share a pipeline, so that none waits for a slower kind."""
+        if self.writes:
+            return "write"
+        return "stale read" if "consistency=stale" in self.path else "read"
+
+    @property
     def fits_pipeline(self) -> bool:
-        is_stale = "consistency=stale" in self.path  # the other calls may wait for a leader
-        is_special = self.streams or is_stale or self.path.startswith(_ALONE)
+        is_special = self.streams or self.path.startswith(_ALONE)
         is_small = len(self.path) + len(self.body or b"") <= MAX_ITEM_BYTES
         return is_small and self.is_idempotent and not is_special
 
