@@ -77,7 +77,7 @@ func TestJSONSkipsItsChecksOnlyWhereTheyChangeNothing(t *testing.T) {
 		func(v any) any { return struct{ A, B any }{1, v} },
 		func(v any) any { return struct{ embedded }{embedded{v}} },
 		func(v any) any { return byEncoder{v} },
-		func(v any) any { return ambiguous{byValue: byValue{v}} },
+		func(v any) any { return ambiguous{byValue{v}, nil} },
 	}
 	for _, leaf := range leaves {
 		for _, outer := range wrappers {
