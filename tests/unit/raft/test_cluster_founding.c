@@ -114,8 +114,12 @@ Test(founding, killed_at_any_moment_it_is_done_once)
 Test(founding, found_does_not_count_after_a_log_is_lost_while_the_node_runs)
 {
     cluster_start_with_found("# node1\n" QUICK);
-    RIG_WAIT(rig_lease().role == BOARD_ROLE_LEADER);
+    RIG_WAIT(rig_applied_index(PROC_STORAGE) > 0);
     rig_kill();
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
+        rig_close_worker(worker);
+        rig_forget_worker(worker, 0); /* with maps, the whole node would restart */
+    }
     cr_assert_eq(path_remove_tree(rig.paths.log), 0);
     rig_start();
     RIG_WAIT(rig_logged("event=founding_waits") == 1); /* it would have founded one instead */
