@@ -117,7 +117,7 @@ def private_memory(pid):
     with open(f"/proc/{pid}/mem", "rb", buffering=0) as memory:
         for line in Path(f"/proc/{pid}/maps").read_text().splitlines():
             begin, end = (int(address, 16) for address in line.split()[0].split("-"))
-            if line.split()[1] == "rw-p" and end - begin < 4 << 20:
+            if line.split()[1] == "rw-p" and end - begin < 32 << 20:
                 parts.append(os.pread(memory.fileno(), end - begin, begin))
     return b"".join(parts)
 
