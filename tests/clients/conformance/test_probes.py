@@ -153,15 +153,15 @@ def test_a_moved_wait_takes_its_place_back_from_its_late_original(db, api, proxy
 
 
 def test_a_write_without_an_idempotency_key_is_not_broken_off(db, api, proxy):
-    expect(api.blob("PUT", "b", b"x"), 200)
+    expect(api.push("jobs", "x"), 200)
     proxy.on(is_write, hold(is_over := threading.Event()))
     proxy.always(probe_at(0), reply(NO_LEADER))
-    delete = db.start("blobs.delete", key="b")
+    pop = db.start("call", path="/queue/pop", body={"key": "jobs"})  # it has no lease
     proxy.wait_for(is_write)
     proxy.on(has("/get"), swallow)
     db("get", key="k")
     is_over.set()
-    delete.result()
+    pop.result()
     assert nodes(proxy, is_write) == [0]
 
 
