@@ -153,6 +153,7 @@ def test_a_moved_wait_takes_its_place_back_from_its_late_original(db, api, proxy
 
 
 def test_a_write_without_an_idempotency_key_is_not_broken_off(db, api, proxy):
+    expect(api.queue_new("jobs"), 200)
     expect(api.push("jobs", "x"), 200)
     proxy.on(is_write, hold(is_over := threading.Event()))
     proxy.always(probe_at(0), reply(NO_LEADER))
