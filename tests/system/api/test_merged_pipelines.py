@@ -278,11 +278,13 @@ def test_a_refused_transaction_does_not_take_back_the_pipeline_before_it(shared,
 def test_a_full_table_refuses_only_new_slots_and_metrics_count_each_call(make_cluster):
     cluster = make_cluster(limits={"maxIdempotencyKeys": 100}).start()
     with closing(cluster.tenant("app")) as api, closing(cluster.nodes[0].root()) as root:
-        made = errors(merge(api, [ADD] * 120)).count(None)
+        first = [one.status for one in merge(api, [ADD] * 120)]  # they may run in any order
+        made = first.count(200)
+        assert 0 < made <= 100 and first.count(429) == 120 - made
         before = metrics.read(root)
         for number in range(2, 22):
             statuses = [one.status for one in results_of(attempt(api, [ADD] * 120, number))]
-            assert 0 < made <= 100 and statuses == [200] * made + [429] * (120 - made)
+            assert statuses == first
         after = metrics.read(root)
         stopping = merge(api, [ADD | {"ends": f"/set {NAME}:1"}], 22)
         assert errors(stopping) == ["RATE_LIMITED"]  # a late copy could come when there is space
