@@ -308,6 +308,8 @@ class Round:
         error, attempts = write.error, self.attempts_of(write)
         if write.is_hasty or self.driver.name == INSIC or not attempts:
             return None
+        if write.call.op == "update":  # each conflict has ended an earlier write
+            attempts = [one for one in attempts if one.key == attempts[-1].key]
         answers = [self.meddler.answers.get(id(one)) for one in attempts]
         is_full = any(one and b"QUOTA_EXCEEDED" in one.body for one in answers)
         if self.meddler.spares_singles and not is_full:
