@@ -11,6 +11,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/model/token.h"
+#include "insic/text/json_tree.h"
 #include "insic/text/print.h"
 
 #define ROUTE_SECRET_BYTES_MIN 16
@@ -179,9 +180,9 @@ static bool route_must_leave(void *arg, uint64_t, int *out_wait_ms)
 static void route_send(struct work_route *route, const char *secret, const json_t *job,
                        struct route_reply *out)
 {
-    char *text = job ? json_dumps(job, JSON_COMPACT) : mem_copy_string("{\"probe\":true}");
-    CHECK(text);
-    const struct buf body = {.data = (uint8_t *)text, .len = strlen(text)};
+    struct buf body;
+    buf_init(&body, CLIENT_BODY_BYTES_MAX);
+    CHECK((job ? json_tree_write(&body, job) : buf_append_text(&body, "{\"probe\":true}")) == 0);
     char *authorization;
     CHECK(asprintf(&authorization, "Authorization: Bearer %s", secret) > 0);
     struct route_wait wait = {
@@ -199,7 +200,7 @@ static void route_send(struct work_route *route, const char *secret, const json_
     *out = (struct route_reply){0};
     out->error = http_send(route->http, &request, &out->answer);
     free(authorization);
-    free(text);
+    buf_fini(&body);
     if (wait.problem[0])
         snprintf(out->answer.problem, sizeof(out->answer.problem), "%s", wait.problem);
     reply_read(out, wait.is_probe);
