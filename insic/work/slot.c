@@ -13,6 +13,7 @@
 #include "base/hash.h"
 #include "base/model/token.h"
 #include "insic/command.h"
+#include "insic/text/json_tree.h"
 #include "insic/text/print.h"
 #include "insic/text/value.h"
 #include "insic/work/failures.h"
@@ -442,13 +443,21 @@ static bool work_may_pop_with_ack(const struct work *work)
            now_ms >= work->successor.alone_until_ms;
 }
 
-/* Whether an ack may change which job is next. */
-static bool work_changes_queue(const struct work *work, const json_t *fields, struct slice calls)
+/* Whether the ack of a commit, or a call after it, may change which job is next. */
+static bool work_changes_queue(const json_t *ack, struct slice commit)
 {
-    char name[LIMIT_KEY_BYTES + 3];
-    snprintf(name, sizeof(name), "\"%s\"", work->queue);
-    return json_object_get(fields, "restart") ||
-           (calls.len > 0 && memmem(calls.data, calls.len, name, strlen(name)));
+    json_t *json = json_tree_read(commit, nullptr), *value;
+    const json_t *calls = json_object_get(json, "do");
+    const char *name;
+    bool changes = !json || json_object_get(ack, "restart");
+    for (size_t i = 1; i < json_array_size(calls); i++) {
+        json_object_foreach(json_array_get(calls, i), name, value)
+        {
+            changes |= json_equal(value, json_object_get(ack, "key"));
+        }
+    }
+    json_decref(json);
+    return changes;
 }
 
 int work_commit(struct work *work, json_t *fields, struct slice calls, char *problem,
@@ -470,7 +479,7 @@ int work_commit(struct work *work, json_t *fields, struct slice calls, char *pro
     settlement.call =
         (struct call){.path = calls.len > 0 ? "/transaction" : "/queue/ack", .text = &text};
     settlement.takes_pop = text.len <= CLIENT_BATCH_BYTES && work_may_pop_with_ack(work) &&
-                           !work_changes_queue(work, fields, calls);
+                           !work_changes_queue(fields, buf_slice(&text));
     int error = work_settle(work, &settlement);
     if (settlement.is_done)
         work_note_end(work, false);

@@ -129,6 +129,16 @@ def test_the_next_job_is_the_most_urgent_and_follows_only_a_commit(insic, api, r
     assert [item["value"] for item in api.all_items("dead")] == ["c"]
 
 
+def test_a_call_names_the_queue_also_with_escapes(insic, api, relay):
+    body = rb'{"outcome":"done","do":[{"call":"\/queue\/push","key":"\u0071","value":"b"}]}'
+    fill(api, "a")
+    with Route() as route:
+        route.script = {"a": [Answer(200, body, {"Content-Type": "application/json"})]}
+        with start_worker(insic, route, "--burst") as running:
+            assert running.end().status == 0
+    assert relay.names[:3] == ["pop", "transaction", "pop"]
+
+
 def test_a_busy_slot_does_not_overtake_a_consumer_that_waits(insic, api, relay):
     fill(api, *"ab", max_leased=1)
     with insic.start("work", "q", "--", "sh", "-c", "until [ -e go ]; do sleep 0.02; done"):
