@@ -18,6 +18,11 @@
 
 #define CLIENT_NAME_BYTES 16 /* random, of an idempotency key or a slot */
 
+struct client_write {                      /* what all attempts of one write share */
+    char key[2 * CLIENT_NAME_BYTES + 1];   /* "": it takes none */
+    char slot[2 * CLIENT_NAME_BYTES + 22]; /* "<name>:<number>"; "": it takes none */
+};
+
 struct client_slot { /* one is enough, because a client makes one call at a time */
     pid_t owner;     /* a process that was forked needs its own; 0: there is none yet */
     char name[2 * CLIENT_NAME_BYTES + 1];
@@ -63,7 +68,6 @@ struct call {
     const struct buf *text;     /* POST body as JSON text; if NULL too: a GET */
     const char *method;         /* "DELETE", with an empty text; NULL: GET, POST or PUT */
     const char *header;         /* one more, such as "If-Match: *"; NULL: none */
-    const char *key, *slot;     /* of the item of a pipeline that it repeats; NULL: new ones */
     struct http_upload *upload; /* PUT body; --timeout then limits each pause */
     const char *token;          /* NULL: the client's */
     const char *missing;        /* message for 404 NOT_FOUND; NULL: use the server's */
@@ -77,7 +81,8 @@ struct call {
     /* Time for which the request keeps its place in a line, also at another server; 0: it has no
      * idempotency key. Unless the server ends the wait, insic does, and the outcome is unknown. */
     uint64_t line_ms;
-    const struct buf *without_wait; /* a pop's body for when its wait is over; NULL: none */
+    const struct buf *without_wait;     /* a pop's body for when its wait is over; NULL: none */
+    const struct client_write *repeats; /* an item of a pipeline; NULL: it is a new write */
 
     bool may_abandon; /* the call leaves a failed server even without a key; the caller recovers */
     bool is_urgent;   /* the caller soon tries again, so the call waits for nothing but responses */

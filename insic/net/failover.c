@@ -28,8 +28,7 @@ struct failover {
     const struct call *call;
     const struct buf *body;
     char *query;
-    char key[2 * CLIENT_NAME_BYTES + 1];   /* "": the call takes none */
-    char slot[2 * CLIENT_NAME_BYTES + 22]; /* "<name>:<number>"; "": the call takes none */
+    struct client_write write;
     uint64_t begin_ms, timeout_ms, deadline_ms;
     bool may_be_disconnected; /* the only server's connection may be dead: leave time to redial */
     bool is_repeated;         /* the write may have happened, so its request must stay the same */
@@ -53,6 +52,11 @@ static bool failover_writes(const struct failover *failover)
 {
     const struct call *call = failover->call;
     return failover_writes_body(failover) || call->upload || strcmp(call->path, "/alias/set") == 0;
+}
+
+static bool failover_can_repeat(const struct failover *failover)
+{
+    return failover->write.key[0] && !failover->call->upload;
 }
 
 static uint64_t failover_least(uint64_t a, uint64_t b)
@@ -165,7 +169,7 @@ static void failover_probe(struct failover *failover, const char *path,
 }
 
 /* Keeps a write away from a frozen server, and from a proxy that reaches no node, where its outcome
- * would be unknown. A write with a key takes that risk at its first server, which saves a request.
+ * would be unknown. A repeatable write takes that risk at its first server, which saves a request.
  * A proxy may also hide /healthz. False: the attempt is over. */
 static bool failover_is_alive(struct failover *failover, struct client_attempt *attempt,
                               unsigned left)
@@ -174,7 +178,7 @@ static bool failover_is_alive(struct failover *failover, struct client_attempt *
     bool *is_alive = &client->is_alive[failover->present];
     const bool is_first = left == client->targets.count;
     if (*is_alive || client->targets.count == 1 || failover->is_repeated ||
-        (failover->key[0] && is_first))
+        (failover_can_repeat(failover) && is_first))
         return true;
     failover_probe(failover, CLIENT_API "/healthz", attempt, left);
     if (attempt->error != 0)
@@ -199,25 +203,41 @@ static void failover_make_name(char out[2 * CLIENT_NAME_BYTES + 1])
     hash_hex(bytes, sizeof(bytes), out);
 }
 
-/* Gives the call a new key. Servers ignore the slot of a pop, and of an acquisition that waits. */
-static void failover_take_key(struct failover *failover)
+struct client_write failover_new_write(struct client *client, bool takes_slot)
 {
-    struct client_slot *slot = &failover->client->slot;
-    failover_make_name(failover->key);
-    if (failover->call->is_leased || failover->call->hold_ms > 0)
-        return;
+    struct client_slot *slot = &client->slot;
+    struct client_write write = {};
+    failover_make_name(write.key);
+    if (!takes_slot)
+        return write;
     if (slot->owner != getpid()) {
         *slot = (struct client_slot){.owner = getpid()};
         failover_make_name(slot->name);
     }
-    snprintf(failover->slot, sizeof(failover->slot), "%s:%" PRIu64, slot->name, ++slot->number);
+    snprintf(write.slot, sizeof(write.slot), "%s:%" PRIu64, slot->name, ++slot->number);
+    return write;
+}
+
+/* Servers ignore the slot of a pop, and of an acquisition that waits. */
+static void failover_take_key(struct failover *failover)
+{
+    const struct call *call = failover->call;
+    failover->write = failover_new_write(failover->client, !call->is_leased && call->hold_ms == 0);
 }
 
 /* A clone of this machine has used the slot. */
 static bool failover_slot_is_refused(const struct failover *failover,
                                      const struct client_attempt *attempt)
 {
-    return failover->slot[0] && attempt && failover_is_refusal(attempt, 422, "KEY_REUSED");
+    return failover->write.slot[0] && attempt && failover_is_refusal(attempt, 422, "KEY_REUSED");
+}
+
+static void failover_note_refusal(struct failover *failover, const struct client_attempt *attempt)
+{
+    if (failover_slot_is_refused(failover, attempt))
+        failover->client->slot.owner = 0;
+    else
+        failover->was_refused |= attempt->error == 0;
 }
 
 /* ---- one round ---- */
@@ -302,10 +322,11 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
                                    .body =
                                        failover->has_waited ? call->without_wait : failover->body,
                                    .upload = call->upload,
-                                   .key = failover->key[0] ? failover->key : NULL,
-                                   .slot = failover->slot[0] ? failover->slot : NULL};
+                                   .key = failover->write.key[0] ? failover->write.key : NULL,
+                                   .slot = failover->write.slot[0] ? failover->write.slot : NULL};
     if (call->upload) {
         failover_try_upload(client, &request, attempt);
+        failover_note_refusal(failover, attempt);
         return;
     }
     failover_set_times(failover, &request, left);
@@ -318,10 +339,7 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
     bool has_moved = failover_request(failover, request, attempt, can_move);
     if (has_moved && call->is_leased && !call->without_wait) /* the call begins its wait again */
         failover->deadline_ms += failover_least(clock_boot_ms() - sent_ms, call->hold_ms);
-    if (failover_slot_is_refused(failover, attempt))
-        client->slot.owner = 0;
-    else
-        failover->was_refused |= attempt->error == 0;
+    failover_note_refusal(failover, attempt);
 }
 
 bool failover_skips_silent(const struct client *client, const struct client_attempt *first,
@@ -409,8 +427,8 @@ static void failover_try_all(struct failover *failover, struct failover_round *r
         if (attempt->error == 0)
             round->counts = attempt;
         if (failover_is_served(failover->call, attempt)) {
-            bool is_repeated_elsewhere =
-                failover->key[0] && failover_is_refusal(attempt, 503, "OUTCOME_UNKNOWN");
+            bool is_repeated_elsewhere = failover_can_repeat(failover) &&
+                                         failover_is_refusal(attempt, 503, "OUTCOME_UNKNOWN");
             client->first = is_repeated_elsewhere ? failover->next : failover->present;
             client->was_served |= !http_answer_is_foreign(&attempt->answer);
             return;
@@ -432,13 +450,13 @@ void failover_round_fini(struct failover_round *round)
 
 /* ---- writes of unknown outcome ---- */
 
-/* PUT and DELETE, calls below /admin and /alias, pops that may delete their item, and acquisitions
- * that wait without line_ms take no key. */
+/* Calls below /admin and /alias, pops that may delete their item, and acquisitions that wait
+ * without line_ms take no key. */
 static bool failover_takes_key(const struct call *call, const struct buf *body)
 {
-    if (call->is_leased || call->line_ms > 0)
+    if (call->is_leased || call->line_ms > 0 || call->upload)
         return true;
-    return body && !call->method && call->hold_ms == 0 && strncmp(call->path, "/admin/", 7) != 0 &&
+    return body && call->hold_ms == 0 && strncmp(call->path, "/admin/", 7) != 0 &&
            strncmp(call->path, "/alias/", 7) != 0 && strcmp(call->path, "/queue/pop") != 0;
 }
 
@@ -556,7 +574,7 @@ static void failover_run(struct failover *failover, struct failover_round *round
         failover_try_all(failover, round);
     }
     CHECK(round->made > 0);
-    if (!failover->key[0] || !failover_is_unknown(round->counts))
+    if (!failover_can_repeat(failover) || !failover_is_unknown(round->counts))
         return;
     if (failover->has_moved && call->without_wait)
         failover_repeat_wait(failover, round);
@@ -568,7 +586,7 @@ static void failover_run(struct failover *failover, struct failover_round *round
 static void failover_replace_slot(struct failover *failover, struct failover_round *round)
 {
     struct client_attempt *refused = round->counts;
-    if (failover->was_refused) {
+    if (failover->was_refused || !failover_can_send_again(failover->call->upload)) {
         refused->error = E_OUTCOME_UNKNOWN;
         snprintf(refused->answer.problem, sizeof(refused->answer.problem),
                  "a clone of this machine has used its slot");
@@ -592,12 +610,10 @@ void failover_send(struct client *client, const struct call *call, const struct 
     failover.deadline_ms =
         failover.begin_ms +
         (call->line_ms > 0 ? call->line_ms : failover.timeout_ms + call->hold_ms);
-    if (call->key) {
-        snprintf(failover.key, sizeof(failover.key), "%s", call->key);
-        snprintf(failover.slot, sizeof(failover.slot), "%s", call->slot ? call->slot : "");
-    } else if (!call->is_read && failover_takes_key(call, body)) {
+    if (call->repeats)
+        failover.write = *call->repeats;
+    else if (!call->is_read && failover_takes_key(call, body))
         failover_take_key(&failover);
-    }
     bool has_one_connection = client->targets.count == 1 && client->has_called;
     if (has_one_connection && call->is_urgent)
         http_disconnect(client->http);

@@ -9,8 +9,8 @@
  *
  * A write that may have happened is repeated only with an idempotency key, until its outcome is
  * known. It also takes the client's slot, so that it uses up no key. It takes a new key only if its
- * first response shows a clone. With several servers, a probe keeps other writes away from a frozen
- * one.
+ * first response shows a clone. An upload has a key too, but is not repeated: a node checks its
+ * conditions first. With several servers, a probe keeps such writes away from a frozen one.
  *
  * A single endpoint may be a load balancer, and the node behind a kept connection may have died. So
  * that connection does not get all the time, and an urgent call does not use it.
@@ -32,6 +32,10 @@ struct failover_round { /* a round of attempts, at most one per server */
 void failover_send(struct client *client, const struct call *call, const struct buf *body,
                    struct failover_round *round);
 void failover_round_fini(struct failover_round *round);
+
+/* Returns a new idempotency key, and the next number of the client's slot if the write takes one.
+ * The client's next write ends the attempts of this one. */
+struct client_write failover_new_write(struct client *client, bool takes_slot);
 
 /* Whether the response is a 404 for the path, not for a key. */
 bool failover_lacks_path(const struct http_answer *answer);

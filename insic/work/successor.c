@@ -1,45 +1,28 @@
 /* successor.c - a pipeline of an ack and a pop. */
 #include "insic/work/successor.h"
 
-#include <inttypes.h>
 #include <string.h>
 #include <sys/param.h>
 #include <unistd.h>
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/hash.h"
-#include "base/model/token.h"
+#include "insic/net/failover.h"
 #include "insic/text/print.h"
 #include "insic/text/value.h"
 
 static constexpr uint64_t SUCCESSOR_ALONE_MS = 60000;
 static constexpr unsigned SUCCESSOR_PAUSE_MS = 200;
 
-static void successor_make_name(char out[SUCCESSOR_NAME_BYTES])
+static void successor_encode(const struct successor *successor, const struct call *ack,
+                             struct buf *out)
 {
-    uint8_t bytes[CLIENT_NAME_BYTES];
-    token_random(bytes, sizeof(bytes));
-    hash_hex(bytes, sizeof(bytes), out);
-}
-
-/* The ack has a slot, so that it uses up none of the cluster's keys. */
-static void successor_encode(struct successor *successor, struct call *ack, struct buf *out)
-{
-    successor_make_name(successor->ack_key);
-    successor_make_name(successor->pop_key);
-    if (successor->slot_number++ == 0)
-        successor_make_name(successor->slot);
-    snprintf(successor->ack_slot, sizeof(successor->ack_slot), "%s:%" PRIu64, successor->slot,
-             successor->slot_number);
-    ack->key = successor->ack_key;
-    ack->slot = successor->ack_slot;
     CHECK(buf_printf(
               out, "{\"do\":[{\"call\":\"%s\",\"idempotency_key\":\"%s\",\"slot\":\"%s\",\"body\":",
-              ack->path, ack->key, ack->slot) == 0);
+              ack->path, successor->ack_write.key, successor->ack_write.slot) == 0);
     CHECK(buf_append(out, ack->text->data, ack->text->len) == 0);
     CHECK(buf_printf(out, "},{\"call\":\"/queue/pop\",\"idempotency_key\":\"%s\",\"body\":",
-                     successor->pop_key) == 0);
+                     successor->pop_write.key) == 0);
     value_append_json(out, successor->pop);
     CHECK(buf_append_text(out, "}]}") == 0);
 }
@@ -89,6 +72,9 @@ bool successor_pop_with(struct successor *successor, struct client *client, stru
     buf_init(&text, CLIENT_BODY_BYTES_MAX);
     successor->pop = pop;
     successor->sent_ms = clock_boot_ms();
+    successor->ack_write = failover_new_write(client, true);
+    successor->pop_write = failover_new_write(client, false);
+    ack->repeats = &successor->ack_write;
     successor_encode(successor, ack, &text);
     json_t *answer = successor_send(client, &text);
     const json_t *results = json_object_get(answer, "results"),
@@ -101,8 +87,6 @@ bool successor_pop_with(struct successor *successor, struct client *client, stru
     if (status == 0 || status == 400) /* a proxy may forbid the path, and 1.3.0 refuses the pop */
         successor->alone_until_ms = clock_boot_ms() + SUCCESSOR_ALONE_MS;
     const json_int_t ack_status = successor_status(json_array_get(results, 0));
-    if (ack_status == 422) /* a clone of this machine has used the slot */
-        successor->slot_number = 0;
     json_decref(answer);
     buf_fini(&text);
     return ack_status == 200;
@@ -114,7 +98,7 @@ void successor_recover(struct successor *successor, struct client *client)
         return;
     const struct call call = {.path = "/queue/pop",
                               .body = json_incref(successor->pop),
-                              .key = successor->pop_key,
+                              .repeats = &successor->pop_write,
                               .is_leased = true};
     bool is_empty;
     successor->job = successor_call(client, call, &is_empty);

@@ -10,20 +10,16 @@
 #include "insic/net/client.h"
 
 constexpr uint64_t SUCCESSOR_TIMEOUT_MS = 6000; /* other writes hold a response up for this long */
-constexpr uint64_t SUCCESSOR_LEASE_MIN_MS = 15000; /* a job in such a response must outlast that */
-constexpr size_t SUCCESSOR_NAME_BYTES = 2 * CLIENT_NAME_BYTES + 1;
+constexpr uint64_t SUCCESSOR_LEASE_MIN_MS = 15000; /* a shorter lease could end meanwhile */
 
-struct successor {    /* zeroed before first use */
-    json_t *job;      /* the response to the pop, which the caller may take; nullptr: none */
-    uint64_t sent_ms; /* boot time of the pop */
-    uint64_t
-        alone_until_ms; /* boot time until which acks go alone, because a pipeline has failed */
+struct successor {           /* zeroed before first use */
+    json_t *job;             /* the response to the pop, which the caller may take; nullptr: none */
+    uint64_t sent_ms;        /* boot time of the pop */
+    uint64_t alone_until_ms; /* boot time; acks go alone after a pipeline has failed */
 
     /* private to successor.c */
     json_t *pop; /* its body, while its outcome is unknown */
-    char pop_key[SUCCESSOR_NAME_BYTES], ack_key[SUCCESSOR_NAME_BYTES], slot[SUCCESSOR_NAME_BYTES];
-    char ack_slot[SUCCESSOR_NAME_BYTES + 21]; /* "<slot>:<slot_number>" */
-    uint64_t slot_number;                     /* of the last ack; 0: there is no slot yet */
+    struct client_write ack_write, pop_write;
 };
 
 /* Sends an ack, whose body is its text, and a pop, whose body it takes. Returns whether the ack has

@@ -7,8 +7,9 @@ import stat
 
 import pytest
 
-from fake_server import HOLD, NO_LEADER, Answer, FakeServer, three
+from fake_server import HOLD, NO_LEADER, Answer, FakeServer, answer, three
 from harness.blobs import digest
+from harness.client import expect
 from harness.terminal import on_a_terminal
 
 CONTENT = os.urandom(3 << 20)
@@ -34,6 +35,23 @@ def test_a_file_comes_back(blob, tmp_path, key):
     assert blob("delete", key).text == "OK\n"
     assert "does not exist" in blob("get", key, "other").error
     assert sorted(os.listdir(tmp_path)) == ["in", "out"]
+
+
+@pytest.mark.parametrize("words", ["put k -", "delete k --if-index {index}"])
+def test_a_copy_that_a_proxy_sends_late_changes_nothing(insic, api, token, words):
+    def send(asked):
+        names = "idempotency-key", "idempotency-slot", "if-match"
+        headers = {name: asked.headers[name] for name in names if name in asked.headers}
+        return api.blob(asked.method, "k", asked.body, **headers)
+
+    index = expect(api.blob("PUT", "k", b"first"), 200).index
+    with FakeServer(answer(index=1)) as proxy:
+        words = words.format(index=index).split()
+        assert insic("--endpoint", proxy.url, "--key", token, "blob", *words, stdin=b"old").out
+    applied = expect(send(proxy.asked[-1]), 200).index
+    expect(api.blob("PUT", "k", b"new"), 200)
+    assert expect(send(proxy.asked[-1]), 200).index == applied
+    assert api.blob("GET", "k").body == b"new"
 
 
 @pytest.mark.parametrize("size", [0, 1, 4 << 20, 5 << 20])
