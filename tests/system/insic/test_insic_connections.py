@@ -57,8 +57,15 @@ def test_renewals_never_wait_for_an_old_connection(insic):
     assert not [asked for asked in server.unanswered if asked.path.endswith("/renew")]
 
 
-@pytest.mark.parametrize("line", ["delete k --if-index 7", "put k /dev/null --cache-control x"])
-def test_a_write_without_a_body_is_not_sent_again_unseen(insic, line):
+def test_the_delete_of_a_blob_is_repeated_with_its_key(insic):
+    with FakeServer(DROP, Answer()) as server:
+        run = insic("--endpoint", server.url, "--key", KEY, "blob", "delete", "k", "--if-index=7")
+    first, second = (asked.headers["idempotency-key"] for asked in server.asked)
+    assert (run.status, first) == (0, second)
+
+
+def test_an_upload_without_a_body_is_not_sent_again_unseen(insic):
+    line = "put k /dev/null --cache-control x"
     with FakeServer(DROP, Answer()) as server, ClosedPort() as closed:
         run = insic("--endpoint", f"{server.url},{closed.url}", "--key", KEY, "blob", *line.split())
     assert len(server.asked) == 1 and "OUTCOME_UNKNOWN" in run.error
