@@ -263,6 +263,10 @@ class Round:
         return [mark for write in self.writes if not write.error for mark in write.marks]
 
     def attempts_of(self, write):
+        if write.call.op == "update":
+            # Later values repeat its mark, and each conflict has ended an earlier write.
+            own = self.proxy.seen(lambda request: f'{write.marks[0]} "'.encode() in request.body)
+            return [one for one in own if one.key == own[-1].key]
         marks = [f"{mark}{end}".encode() for mark in write.marks for end in ' "']
         return self.proxy.seen(lambda request: any(mark in request.body for mark in marks))
 
@@ -308,8 +312,6 @@ class Round:
         error, attempts = write.error, self.attempts_of(write)
         if write.is_hasty or self.driver.name == INSIC or not attempts:
             return None
-        if write.call.op == "update":  # each conflict has ended an earlier write
-            attempts = [one for one in attempts if one.key == attempts[-1].key]
         answers = [self.meddler.answers.get(id(one)) for one in attempts]
         is_full = any(one and b"QUOTA_EXCEEDED" in one.body for one in answers)
         if self.meddler.spares_singles and not is_full:
