@@ -164,9 +164,9 @@ class Jobs:
     @staticmethod
     def ack(ready, leased, acked, number, value, attempt):
         state = (ready, leased, acked, number)
-        left = Jobs._without(ready, value, attempt), Jobs._without(leased, value, attempt)
-        if left != (ready, leased):
-            return None, (*left, acked | {(value, attempt)}, number)
+        left = Jobs._without(leased, value, attempt)
+        if left != leased:
+            return None, (ready, left, acked | {(value, attempt)}, number)
         return (None if (value, attempt) in acked else LOST), state
 
     @staticmethod

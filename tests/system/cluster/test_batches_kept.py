@@ -81,5 +81,5 @@ def test_a_restored_batch_ends_and_a_restored_limit_holds(cluster, source):
             assert expect(client.pop("q"), 404).json["reason"] == "rate_limit"
             expect(client.queue_new("q", rate_limit=2, rate_per=DAY), 200)
             assert client.pop("q").json["batch"] == "b"
-            assert final_job(client, error="batch: cancelled")["value"] == "b"
+            assert final_job(client, error="batch: 1 failed")["value"] == "b"
             assert [failure["value"] for failure in failures(client, "b")] == ["removed"]

@@ -114,7 +114,7 @@ def test_promises_are_kept_and_room_is_freed_beside_a_full_disk(small):
 
     def wait_in_vain(client):
         begun = time.monotonic()
-        expect(client.pop("quiet", wait=6), 404, "QUEUE_EMPTY")
+        expect(client.pop("quiet", wait=6, lease=0), 404, "QUEUE_EMPTY")
         assert time.monotonic() - begun > 5.9, "it did not wait on"
 
     with ThreadPoolExecutor(len(waiting)) as pool:

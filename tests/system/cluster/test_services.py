@@ -181,7 +181,7 @@ def pop_until_done(client, done, found, wait):
     """Pops until there is nothing more to come: what it got, in order."""
     while True:
         over = done.is_set()
-        answer = client.pop("q", wait=wait)
+        answer = client.pop("q", wait=wait, lease=0)
         if answer.status == 200:
             found.append(answer.json["value"])
         else:
@@ -259,7 +259,7 @@ def test_pops_that_wait_are_served_in_order_of_arrival_over_all_nodes(three, cli
 
     def pop(number):
         client = clients(three.nodes[number % 3], token)
-        answers[number] = expect(client.pop("q", wait=30), 200).json["value"]
+        answers[number] = expect(client.pop("q", wait=30, lease=0), 200).json["value"]
 
     threads = []
     for number in range(9):
@@ -282,7 +282,7 @@ def test_pops_of_a_node_that_died_swallow_nothing(three, clients):
 
     def pop():
         with pytest.raises(Dropped):
-            clients(victim, token).pop("q", wait=60)
+            clients(victim, token).pop("q", wait=60, lease=0)
 
     thread = threading.Thread(target=pop, daemon=True)
     thread.start()
@@ -303,7 +303,7 @@ def test_without_a_quorum_a_pop_that_waits_cannot_tell(make_three, clients):
     client = clients(alone, token)
     expect(client.queue_new("q"), 200)
     answers = []
-    thread = threading.Thread(target=lambda: answers.append(client.pop("q", wait=60)), daemon=True)
+    thread = threading.Thread(target=lambda: answers.append(client.pop("q", wait=60, lease=0)), daemon=True)
     thread.start()
     wait_for_pops(three, 1)
     leader.kill()
@@ -312,7 +312,7 @@ def test_without_a_quorum_a_pop_that_waits_cannot_tell(make_three, clients):
     thread.join(30)
     expect(answers[0], 503, "OUTCOME_UNKNOWN")
     assert time.monotonic() - begun < 15
-    expect(clients(alone, token).pop("q", wait=5), 503, "NO_LEADER")
+    expect(clients(alone, token).pop("q", wait=5, lease=0), 503, "NO_LEADER")
     leader.start(wait=False)
     other.start()
     leader.wait_ready()
