@@ -324,9 +324,11 @@ def test_a_user_follows_the_changelog(site, programs):
     with site.client("shop") as shop, site.client("office") as office:
         expect(office.queue_new("statistics", topics=["orders.*"]), 200)
         expect(shop.set("reports/schedule/report", "0"), 200)  # so the first report comes at once
-        for language in SHOPS:
-            programs.deploy(language, SHIPPED)
+        first, *others = SHOPS
+        programs.deploy(first, SHIPPED)
         first_report = until(partial(last_report, shop), "the first report", PATIENCE, 0.1)
+        for language in others:  # their builds can take minutes
+            programs.deploy(language, SHIPPED)
     programs.shop("python", "restock", str(STOCK))
 
     changelog = Changelog()
