@@ -120,7 +120,7 @@ def run_undo(cluster, *blocks, replace=None, status=0):
             check=False,
         )
     assert run.returncode == status, run.stdout + run.stderr
-    return run.stdout
+    return run.stdout + run.stderr
 
 
 def undo_keys_script(log: str, heading: str = "The steps") -> str:

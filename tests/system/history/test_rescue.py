@@ -116,7 +116,7 @@ def test_time_stands_still_also_after_restarts(past):
         ):
             with closing(node.client(past.token)) as shop:
                 expect(shop.cache_set("brief", "b", ttl=0.001), 200)
-                assert shop.pop("mail", wait=0.2).status == 404
+                assert shop.pop("mail", wait=0.2, lease=0).status == 404
                 restart()
             with closing(node.client(past.token)) as shop:
                 expect(shop.set("a", "write"), 200)

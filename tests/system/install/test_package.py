@@ -114,7 +114,7 @@ def test_a_mistake_is_undone_beside_the_node_of_a_package(machine, tmp_path):
     make("deb", f"DEB={tmp_path}")
     shutil.copy(*tmp_path.glob("insi_*.deb"), f"{machine.root}/insi.deb")
     machine.run("dpkg -i insi.deb")
-    machine.run(f"sed -i 's/maxAge: 0/maxAge: 1h/; s/maxBytes: 0/maxBytes: 1GiB/' {CONFIG}")
+    machine.run(f"sed -i 's/# maxAge: 0/maxAge: 1h/; s/# maxBytes: 0/maxBytes: 1GiB/' {CONFIG}")
     machine.run(f"service insi restart && {SERVES}")
     log_with("history_kept")
     machine.run("insic --root set cart:1 old && insic --root delete --prefix cart:")

@@ -71,7 +71,7 @@ def test_status_shows_how_busy_the_node_is(cluster, node):
     def shows_both():
         expect(client.set("key", "value"), 200)
         expect(client.get("key"), 200)
-        expect(client.pop("queue", wait=0.1), 404)
+        expect(client.pop("queue", wait=0.1, lease=0), 404)
         shown = load(cluster)
         return shown if shown[0][1] != "0" and shown[3][1] != "0" else None
 

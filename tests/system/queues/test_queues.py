@@ -171,7 +171,7 @@ class PatientPopper(Popper):
         answer = None
         while answer is None or (answer.status == 404 and at - begun >= wait):
             begun = time.monotonic()
-            answer = self.client.pop(key, wait=wait)
+            answer = self.client.pop(key, wait=wait, **self.fields)
             at = time.monotonic()
         self.answer, self.at = answer, at
 
@@ -263,7 +263,7 @@ def test_who_waits_long_goes_on_waiting_while_others_pop_more_than_a_worker_may_
         wait_for_pops(cluster, number + 1)
         for _ in range(20):  # more than 16 MiB
             expect(client.push("q", item), 200)
-            assert len(expect(client.pop("q", wait=5), 200).json["value"]) == len(item)
+            assert len(expect(client.pop("q", wait=5, lease=0), 200).json["value"]) == len(item)
     wait_for_pops(cluster, len(poppers))
     assert all(popper.answer is None for popper in poppers)
     for number in range(len(poppers)):

@@ -186,6 +186,7 @@ def test_a_nack_or_extend_of_too_many_bytes_changes_nothing(large):
     for path, fields in calls.items():
         assert result(client.post(path, {"key": "q", "ids": ids[:5]} | fields)) == {"lost": []}
     assert lengths(client) == (5, 1, 0)
+    ids[:5] = [client.pop("q").json["id"] for _ in range(5)]
     assert result(client.post("/queue/ack", {"key": "q", "ids": ids})) == {"lost": []}
     client.close()
 

@@ -65,17 +65,17 @@ def test_waiters_of_one_scope_stop_nobody_who_need_not_wait_or_has_few(make_clus
             expect(client.queue_new(name), 200)
         for _ in range(WAITERS):
             waiter = stack.enter_context(Raw(node.http_port))
-            waiter.send(post("/queue/pop", busy_key, key="idle", wait=60))
+            waiter.send(post("/queue/pop", busy_key, key="idle", wait=60, lease=0))
         wait_for_pops(node, WAITERS)
 
         expect(busy.push("jobs", "ready"), 200)
-        assert expect(busy.pop("jobs", wait=5), 200).json["value"] == "ready"
+        assert expect(busy.pop("jobs", wait=5, lease=0), 200).json["value"] == "ready"
         assert refusals(node, "waiters") == 0
-        expect(busy.pop("jobs", wait=5), 429, "RATE_LIMITED")
+        expect(busy.pop("jobs", wait=5, lease=0), 429, "RATE_LIMITED")
         assert refusals(node, "waiters") == 1
 
         waiter = stack.enter_context(Raw(node.http_port))
-        waiter.send(post("/queue/pop", quiet_key, key="jobs", wait=60))
+        waiter.send(post("/queue/pop", quiet_key, key="jobs", wait=60, lease=0))
         wait_for_pops(node, WAITERS + 1)
         expect(quiet.push("jobs", "later"), 200)
         assert expect(waiter.answer(), 200).json["value"] == "later"
@@ -173,11 +173,11 @@ def test_a_line_keeps_its_order_while_large_items_use_up_the_sessions(make_clust
         waiters = []
         for count in range(1, 10):
             waiters.append(stack.enter_context(Raw(node.http_port)))
-            waiters[-1].send(post("/queue/pop", token, key="line", wait=60))
+            waiters[-1].send(post("/queue/pop", token, key="line", wait=60, lease=0))
             wait_for_pops(node, count)
             for _ in range(17):
                 expect(client.push("large", "x" * 1_000_000), 200)
-                expect(client.pop("large", wait=5), 200)
+                expect(client.pop("large", wait=5, lease=0), 200)
         for place, waiter in enumerate(waiters):
             expect(client.push("line", str(place)), 200)
             assert expect(waiter.answer(), 200).json["value"] == str(place)
