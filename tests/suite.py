@@ -13,7 +13,7 @@ With --repeat N before FOLDER, the suite runs N times, or until it fails. Each r
 seed, unless INSI_TEST_SEED is set.
 
 No test gets a second try. The tests of pytest that have the mark `timing` run after the others, one
-at a time (system/harness/timing.py).
+at a time (system/harness/timing.py). INSI_TEST_TIMING chooses `only` those, or `none` of them.
 """
 
 import contextlib
@@ -39,6 +39,7 @@ VARIABLES = re.compile(r"INSI_(BUILD|RELEASES|TEST_\w+)")
 SHOWN_LINES = 120  # of one failure; the log has the rest
 CAUSE_CHARACTERS = 600
 LIMIT = float(os.environ.get("INSI_TEST_SUITE_SECONDS", "inf"))
+TIMING = os.environ.get("INSI_TEST_TIMING")
 HUNG = "was killed at its time limit"
 
 # Criterion only warns of a crash outside a test's body, and a child of a test may have a finding
@@ -122,13 +123,13 @@ def run_pytest(command: list[str], log: Path) -> Result:
     """The last -m of a command counts, and so does its last -n."""
     chosen = [marks for flag, marks in itertools.pairwise(command[len(PYTEST) :]) if flag == "-m"]
     marks = f"({chosen[-1]}) and " if chosen else ""
-    passes = {
-        log: ["-m", f"{marks}not timing"],
-        log.with_stem(f"{log.stem}-timing"): ["-m", f"{marks}timing", *["-n0"] * ("-n" in command)],
-    }
     result = Result()
-    for path, options in passes.items():
-        add_pytest_pass(result, [*command, *options], path)
+    if TIMING != "only":
+        add_pytest_pass(result, [*command, "-m", f"{marks}not timing"], log)
+    if TIMING != "none":
+        alone = ["-m", f"{marks}timing", *["-n0"] * ("-n" in command)]
+        path = log if TIMING == "only" else log.with_stem(f"{log.stem}-timing")
+        add_pytest_pass(result, [*command, *alone], path)
     if not (result.passed or result.skipped or result.failures):
         result.failures.append(Failure("no test", log.read_text(errors="replace"), command, log))
     return result
@@ -192,6 +193,8 @@ def cpu_seconds() -> float:
 
 def run_suite(folder: Path, kind: str, name: str, arguments: list[str]) -> int:
     folder.mkdir(parents=True, exist_ok=True)
+    if (kind, TIMING) == ("pytest", "only"):
+        name += "-timing"  # so that the result of the other tests stays
     log, begun, used = folder / f"{name}.log", time.monotonic(), cpu_seconds()
     seeds.of_run()
     result = RUNNERS[kind]([*PYTEST, *arguments] if kind == "pytest" else arguments, log)

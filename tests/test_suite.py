@@ -86,12 +86,21 @@ def test_a_passing_suite_prints_one_line(tmp_path, kind):
     assert table.endswith("total: 1 passed, 0 failed, 0 skipped\n")
 
 
-def test_timing_tests_run_last_and_alone(tmp_path):
+@pytest.mark.parametrize(
+    ("choice", "ran"),
+    [
+        ("", 2 * ["together True"] + 2 * ["alone False"]),
+        ("none", 2 * ["together True"]),
+        ("only", 2 * ["alone False"]),
+    ],
+    ids=["both", "none", "only"],
+)
+def test_timing_tests_run_last_and_alone(tmp_path, monkeypatch, choice, ran):
+    monkeypatch.setenv("INSI_TEST_TIMING", choice)
     chosen = ["-n", "2", "-m", "not long or extra", "-k", "order_of"]
     run = suite(tmp_path, "pytest", "planted", f"{TESTS}/fake/planted.py", *chosen)
     assert run.returncode == 0, run.stdout + run.stderr
-    order = (tmp_path / "order").read_text().splitlines()
-    assert order == 2 * ["together True"] + 2 * ["alone False"]
+    assert (tmp_path / "order").read_text().splitlines() == ran
 
 
 @pytest.mark.parametrize(
