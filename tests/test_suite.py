@@ -66,7 +66,7 @@ def test_a_fault_fails_the_run_and_names_its_replay(tmp_path, monkeypatch, kind,
     assert run.returncode == 1, run.stdout + run.stderr
     assert any(line.startswith("replay: ") and name in line for line in run.stdout.splitlines())
     total = report(tmp_path)
-    assert re.search(r"^failed in planted: .* \(.+\)$", total, re.MULTILINE)
+    assert re.search(r"^failed in planted(-timing)?: .* \(.+\)$", total, re.MULTILINE)
 
 
 @pytest.mark.parametrize("kind", ["criterion", "command"])
