@@ -194,7 +194,8 @@ def test_the_archiver_s_folder_never_starts_a_node(prepared):
 
 @pytest.mark.timeout(600)
 def test_a_node_whose_key_is_elsewhere_is_not_taken_for_the_archiver(prepared):
-    prepared.run("mv prod/archiver /etc/insi && mv prod/db1 /srv/tls && chmod a+r /srv/tls/*")
+    prepared.run("mv prod/archiver /etc/insi && mv prod/db1 /srv/tls")
+    prepared.run("adduser --system --group insi && chown -R insi /srv/tls")
     prepared.write(CONFIG, prepared.read(CONFIG).replace("/etc/insi/", "/srv/tls/"))
     printed = prepared.run("echo NODE=node1 >/etc/default/insi && dpkg -i insi_*.deb")
     assert "node1 was not started" in printed and starts_at_boot(prepared) == 2
