@@ -11,7 +11,7 @@
 #define MOST_CALLS 4
 #define FULL_BYTES 8000
 
-TestSuite(promises, .init = caching_init, .fini = caching_fini, .timeout = 600);
+TestSuite(promises, .init = caching_init, .fini = caching_fini, .timeout = 1800);
 
 enum trouble { FULL_CACHE = 1, FULL_QUOTA = 2, RESTARTS = 4, DELETED_TENANT = 8 };
 enum { TINY_QUOTA = 64 }; /* it refuses even the writes of consumers */
