@@ -219,8 +219,11 @@ def test_a_worker_that_cannot_start_is_named_to_operators_and_clients(make_clust
     refused = expect(client.set("a", "after"), 503, "NO_LEADER")
     assert refused.json["message"] == f"{cause}; nothing was written"
     command = [binaries.INSID, "ctl", "status", "--config", cluster.config_path]
-    status = subprocess.run(command, text=True, capture_output=True, timeout=30, check=True)
-    assert re.search(r'^storage does not start: map_.*error="Not a directory"', status.stdout, re.M)
+    line = re.compile(r'^storage does not start: map_.*error="Not a directory"', re.M)
+    until(  # not while the next attempt starts
+        lambda: line.search(subprocess.check_output(command, text=True, timeout=30)),
+        "the status names the cause",
+    )
     put_back()
     node.wait_ready()
     expect(client.set("a", "after"), 200)

@@ -35,8 +35,8 @@ def in_memory(make_cluster, request):
         request.addfinalizer(memory.close)
         request.addfinalizer(node.clean_up)
         node.prefix = memory.enter
-        # By default, a sanitized process keeps up to 256 MiB that it has freed.
-        node.environment["ASAN_OPTIONS"] = "quarantine_size_mb=1"
+        # By default, a sanitized process keeps up to 256 MiB that it has freed, and old frames.
+        node.environment["ASAN_OPTIONS"] = "quarantine_size_mb=1:detect_stack_use_after_return=0"
         return cluster.start(), memory
 
     return make
