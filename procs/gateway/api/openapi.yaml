@@ -1922,6 +1922,7 @@ paths:
                             type: object
                             properties: {<<: *journal_entry, unread: {type: boolean}}
                   oldest: {<<: *Seconds, description: The `ended_ago` of the queue's oldest run.}
+        '404': *NoQueue
   /queue/workers:
     get:
       <<: *read

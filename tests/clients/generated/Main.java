@@ -20,7 +20,7 @@ public class Main {
         queues.moveJobs(new MoveRequest().key("mailer").to("jobs"), null, null, null);
         var job = queues.popItems(new PopRequest().key("jobs"), null, null, null);
         queues.ackItems(new AckRequest().key("jobs").id(job.getId()), null, null, null);
-        var leased = queues.getQueueLength("jobs", null, null).getLeased();
+        var leased = queues.getQueueLength("jobs", null).getLeased();
         System.out.println(job.getValue() + " " + leased);
         queues.createQueue(new QueueCreateRequest().key("mailer").paused(true), null, null, null);
     }
@@ -50,10 +50,10 @@ public class Main {
 
     static void readMissingKeys(ValuesApi values) throws ApiException {
         var keys = new BatchGetRequest().keys(List.of("b", "missing"));
-        var found = values.getValues(keys, null, null).getData();
+        var found = values.getValues(keys, null).getData();
         assert found.get(0).getData().equals("two") && found.get(1) == null;
         try {
-            values.getValue("missing", null, null, null, null, null);
+            values.getValue("missing", null, null, null, null);
         } catch (ApiException refusal) {
             System.out.println(refusal.getCode());
         }

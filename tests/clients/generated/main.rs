@@ -17,7 +17,7 @@ async fn run_job(db: &Configuration) -> Outcome {
     let mut ack = AckRequest::new("jobs".into());
     ack.id = job.id;
     queues::ack_items(db, ack, None, None, None).await?;
-    let length = queues::get_queue_length(db, "jobs", None, None).await?;
+    let length = queues::get_queue_length(db, "jobs", None).await?;
     println!("{} {}", job.value.unwrap(), length.leased);
 
     let mut group = QueueCreateRequest::new("mailer".into());
@@ -57,7 +57,7 @@ async fn main() -> Outcome {
     };
     run_job(db).await?;
     transact(db).await?;
-    match values_api::get_value(db, "missing", None, None, None, None, None).await {
+    match values_api::get_value(db, "missing", None, None, None, None).await {
         Err(Error::ResponseError(refusal)) => println!("{}", refusal.status.as_u16()),
         other => panic!("{other:?}"),
     }
