@@ -10,6 +10,7 @@ SHORT = "fires_once or failed_part or no_import or a_query or never_shows and qu
 SHORT += " or kills_only_one and gevent or fails_visibly"
 MOST = "not (never_shows and options)"  # only 5.7 hides the tokens of several backend URLs
 MOST_OF_OLDEST = f"{MOST} and not without_prefetch"  # 5.5 has no worker_disable_prefetch
+MOST_OF_OLDEST += " and not after_a_flush"  # its pool then forgets even the tasks that run
 
 
 @pytest.mark.slow
