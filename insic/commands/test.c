@@ -196,7 +196,8 @@ int command_test(struct client *client, struct arguments *arguments)
         return -failure;
     CHECK(signal(SIGCHLD, SIG_DFL) != SIG_ERR); /* if it is ignored, no child can be awaited */
     json_t *variables = json_object();
-    int error = test_report(&node, temporary_node_start_for_tests(&node));
+    int error = temporary_node_start_for_tests(&node);
+    error = test_report(&node, error);
     error = error != 0 ? error : test_add_tenant(&node, variables);
     if (error == 0)
         test_redirect(&node, variables);
