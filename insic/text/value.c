@@ -9,7 +9,7 @@
 #include "insic/text/json_tree.h"
 
 static const char *const value_names[] = {"value", "old_value", "new_value", "data", NULL};
-static const char value_encoding[] = "\"encoding\":\"base64\"";
+static constexpr size_t VALUE_ENCODING_BYTES = sizeof("\"encoding\":\"base64\"");
 
 /* Anything but a string has no bytes. */
 static struct slice value_bytes(const json_t *value)
@@ -63,7 +63,7 @@ void value_shorten(json_t *object)
         const uint8_t byte = ((const uint8_t *)text.data)[i];
         added += byte < ' ' ? 5 : byte == '"' || byte == '\\';
     }
-    if (added > text.len / 3 + sizeof(value_encoding))
+    if (added > text.len / 3 + VALUE_ENCODING_BYTES)
         value_encode_all(object);
 }
 
