@@ -53,24 +53,37 @@ function privateGettersOf(prototype: object | null): string[] {
   return names;
 }
 
+const NOT_PLAIN = Symbol();
+
 /**
- * Whether JSON.stringify and JSON.parse surely keep all of this data. They are four to twenty times
- * faster without a replacer or reviver. Data that was just parsed needs no search for getters.
+ * The data, if JSON.stringify and JSON.parse surely keep all of it, or else NOT_PLAIN. They are four
+ * to twenty times faster without a replacer or reviver. A program's data is copied, because a getter
+ * or a Proxy may give JSON.stringify another value than it gives this check.
  */
-function isPlain(data: unknown, isParsed = false, depth = 0): boolean {
-  if (typeof data === "number") return Math.abs(data) <= Number.MAX_SAFE_INTEGER;
-  if (typeof data !== "object") return typeof data !== "bigint" && typeof data !== "function";
-  if (data === null) return true;
-  const members = data as Record<string, unknown>;
-  if (depth > DEEPEST_PLAIN || members.toJSON !== undefined) return false;
-  if (Array.isArray(data)) return data.every((item) => isPlain(item, isParsed, depth + 1));
-  if (Object.getPrototypeOf(data) !== Object.prototype) return false;
-  for (const name in members) {
-    // A getter may give JSON.stringify another value than it gives this check.
-    if (!isParsed && Object.getOwnPropertyDescriptor(members, name)?.get) return false;
-    if (!isPlain(members[name], isParsed, depth + 1)) return false;
+function plain(data: unknown, copies: boolean, depth = 0): unknown {
+  if (typeof data === "number") return Math.abs(data) <= Number.MAX_SAFE_INTEGER ? data : NOT_PLAIN;
+  if (typeof data === "bigint" || typeof data === "function") return NOT_PLAIN;
+  if (typeof data !== "object" || data === null) return data;
+  if (depth > DEEPEST_PLAIN || (data as { toJSON?: unknown }).toJSON) return NOT_PLAIN;
+  const prototype: unknown = Object.getPrototypeOf(data);
+  if (Array.isArray(data) && prototype === Array.prototype) {
+    const items: unknown[] = copies ? data.slice() : data;
+    for (let i = 0; i < items.length; i++) {
+      const item = plain(items[i], copies, depth + 1);
+      if (item === NOT_PLAIN) return NOT_PLAIN;
+      if (copies && typeof item === "object") items[i] = item;
+    }
+    return items;
   }
-  return true;
+  if (prototype !== Object.prototype) return NOT_PLAIN;
+  const members = (copies ? { ...data } : data) as Record<string, unknown>;
+  for (const name in members) {
+    const member = plain(members[name], copies, depth + 1);
+    if (member === NOT_PLAIN) return NOT_PLAIN;
+    if (copies && typeof member === "object" && Object.hasOwn(members, name))
+      members[name] = member;
+  }
+  return members;
 }
 
 /**
@@ -103,14 +116,15 @@ export function toJson(
       replaceLost(`${value.constructor.name}, whose '${name}' reads a #private field`, value);
     return { ...value, ...Object.fromEntries(getters.map((name) => [name, lose(name)])) };
   }
-  const text = JSON.stringify(data, isPlain(data) ? undefined : replace) as string | undefined;
-  return text ?? refuseType(tagOf(data));
+  const copy = plain(data, true);
+  const text = copy === NOT_PLAIN ? JSON.stringify(data, replace) : JSON.stringify(copy);
+  return text || refuseType(tagOf(data)); // It is undefined for a function, for example.
 }
 
 /** `read` gets the text of each number that is too large to be exact. */
 function parseLarge(text: string, read: (source: string) => unknown): unknown {
   const data: unknown = JSON.parse(text);
-  if (isPlain(data, true)) return data;
+  if (plain(data, false) !== NOT_PLAIN) return data;
   return parse(text, (_, value, { source }) => (isUnsafe(value) ? read(source) : value));
 }
 

@@ -61,15 +61,27 @@ test("JSON refuses a cycle, and keeps a large integer at any depth", () => {
   }
 });
 
-test("JSON reads a getter once, so it writes what it has checked", () => {
-  const values = [1, NaN];
-  const data = {
-    get price() {
-      return values.shift();
-    },
-  };
-  expect(toJson([data])).toBe('[{"price":1}]');
+test.each([
+  ["a getter", (get: () => unknown) => Object.defineProperty({ a: 0 }, "a", { get }), '{"a":1}'],
+  ["an array's getter", (get: () => unknown) => Object.defineProperty([0], 0, { get }), "[1]"],
+  [
+    "a Proxy",
+    (get: () => unknown) => new Proxy({ a: 0 }, { get: (_, key) => key === "a" && get() }),
+    '{"a":1}',
+  ],
+])("JSON writes what it has checked, although %s changes", (_, make, text) => {
+  const values = [1];
+  const data = make(() => values.shift() ?? NaN);
+  expect(toJson([data])).toBe(`[${text}]`);
   expect(() => toJson([data])).toThrow("cannot hold NaN");
+});
+
+test("JSON leaves its data unchanged, and keeps a member with the name __proto__", () => {
+  const text = '{"__proto__":{"a":[1]},"b":[{}]}';
+  const data = JSON.parse(text) as { b: unknown };
+  const { b } = data;
+  expect(toJson(data)).toBe(text);
+  expect(data.b).toBe(b);
 });
 
 test("JSON checks what toJSON returns", () => {
