@@ -2,6 +2,8 @@
 
 import os
 import signal
+import subprocess
+import sys
 import threading
 from pathlib import Path
 from urllib.parse import quote
@@ -338,6 +340,21 @@ def test_a_revocation_outlasts_the_workers_and_spares_a_later_task(db, make_app,
     app.start_worker()
     wait(lambda: db.get("notes") and queue.length() == insi.QueueLength(), "all tasks are gone")
     assert (db.get("notes").text, distant.state) == ("third ", "REVOKED")
+
+
+def test_a_signed_revocation_is_stored_by_a_sender_that_trusts_only_others(db, tmp_path):
+    files = "-keyout", tmp_path / "key", "-out", tmp_path / "cert"
+    signing = "openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=web"
+    subprocess.run([*signing, *files], check=True, capture_output=True)
+    program = """if True:
+        from celery import Celery
+        import insi.celery
+        app = Celery(broker="insi://", task_serializer="auth", accept_content=["auth"])
+        app.setup_security(key="key", cert="cert", store="trusted/*.pem")
+        app.control.revoke("distant")
+    """
+    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True)
+    assert [mark.key for mark in db.cache.list("celery-revoked/")] == ["celery-revoked/distant"]
 
 
 def test_a_retry_is_revoked_only_by_what_came_during_its_run(db, make_app, tmp_path):

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import celery
+from kombu import serialization
 from kombu.utils.functional import maybe_list
 
 from .. import _client
@@ -28,6 +29,16 @@ _MARK_SECONDS = LONGEST_DELAY + 86400  # within this time, each waiting task rea
 def has_eta(message: Json) -> bool:
     headers = message.get("headers")
     return isinstance(headers, dict) and all(map(headers.get, ("task", "id", "eta")))
+
+
+def read_command(body: bytes, content_type: str, encoding: str) -> Any:
+    """Decodes a control command of this process, which may not trust its own signature."""
+    if serialization.registry.type_to_name.get(content_type) == "auth":
+        from celery.security.serialization import SecureSerializer  # needs cryptography
+
+        signed = SecureSerializer()._unpack(body)
+        return read_command(signed["body"], signed["content_type"], signed["content_encoding"])
+    return serialization.loads(body, content_type, encoding, force=True)
 
 
 def note_start(task: Any, **rest: Any) -> None:
