@@ -1387,7 +1387,10 @@ paths:
                            first: &FirstValue {
                              title: FirstValue, type: object, x-since: 2.0.0, required: [value],
                              description: 'For copies: the value of the job before its restarts.',
-                             properties: {value: {type: string}, encoding: *Encoding}}}
+                             properties: {value: {type: string}, encoding: *Encoding}},
+                           has_run: &HasRun {
+                             type: boolean, x-since: 2.0.0,
+                             description: 'For copies: the job was handed out.'}}
       responses:
         <<: *write_results
         '200':
@@ -1798,6 +1801,7 @@ paths:
                                 description: 'The size of the value, without the headers.'}
                         journal: *Journal
                         first: *FirstValue
+                        has_run: *HasRun
                         journal_bytes: {<<: *Count,
                                         description: 'The size of its journal, if it has one.'}
                         attempts:

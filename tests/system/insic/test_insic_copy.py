@@ -390,6 +390,25 @@ def test_a_late_message_restarts_a_copied_job_with_its_first_value(pair, first):
     assert first.items() <= ok(now.pop("q", lease=600)).items()
 
 
+def test_a_cancel_removes_only_the_copies_of_jobs_that_have_never_run(pair):
+    """The others may have begun a step, which their handler must undo."""
+    past, now = pair.past, pair.now
+    ok(past.queue_new("q"))
+    for value, fields in {"leased": None, "failed": {}, "postponed": {"counts": False}}.items():
+        ok(past.push("q", value))
+        lease = ok(past.pop("q", lease=600))
+        if fields is not None:
+            ok(past.nack("q", lease["id"], delay=600, **fields))
+    ok(past.push("q", "ready"))
+    ok(past.push("q", "delayed", delay=600))
+    pair.copy("queue", "q")
+    removed = {}
+    for job in now.all_items("q") + now.all_items("q", state="delayed"):
+        cancel = {"key": "q", "job": job["job"], "remove_unstarted": True} | signal("#cancel")
+        removed[job["value"]] = ok(now.post("/queue/signal", cancel)).get("removed", 0)
+    assert removed == {"leased": 0, "failed": 0, "postponed": 0, "ready": 1, "delayed": 1}
+
+
 @pytest.mark.extra
 def test_journals_at_their_limits_return(pair):
     """So do many short ones, whose entries exceed the JSON values of one request."""
