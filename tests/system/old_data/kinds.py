@@ -701,6 +701,7 @@ class Messages(Kind):
         listed = journals.shown(api, lease["job"], "inbox")
         copy = {name: listed[name] for name in ("order_key", "journal", "first")}
         ok(api.push("inbox/copies", listed["value"], **copy))
+        ok(api.push("inbox/copies", "begun", has_run=True))
         return dead, lease["job"]
 
     def check(self, jobs):
@@ -714,7 +715,8 @@ class Messages(Kind):
         self.send("chat", "3", start="other")
         ok(journals.ack(api, lease, taken=[0]))
         has(ok(api.pop("inbox")), job=chat, value="first")
-        [copy] = api.all_items("inbox/copies", journal="true")
+        copy, begun = api.all_items("inbox/copies", journal="true")
+        has(begun, value="begun", has_run=True)
         has(copy, value="second", first={"value": "first"})
 
 
