@@ -1,11 +1,12 @@
 """The writes of a pipeline share entries of the log, and no client can tell."""
 
+import random
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
 
-from harness import metrics, quotas
+from harness import metrics, quotas, seeds
 from harness.client import expect, results_of
 from harness.idempotency import BUMP, NAME, REPLAYED, WRITES, calls, first_time, send
 from harness.merged import attempt, call, indexes, merge, sets, with_slots
@@ -74,6 +75,25 @@ def test_a_call_that_needs_its_own_entry_gets_it(api):
     made = indexes(merge(api, [one for own in alone for one in (ADD, ADD, own)]))
     assert len(set(made)) == 15
     assert (api.get("n").data, api.queue_length("group").json["length"]) == ("11", 1)
+
+
+def test_drawn_writes_to_one_worker_are_made_in_their_order(api):
+    """Programs that replace a key by a delete and a set rely on that, as they could with 1.3.0."""
+    chance = random.Random(seeds.draw())
+    kinds = [
+        lambda key: call("/set", key=key, value="1"),
+        lambda key: call("/delete", key=key),
+        lambda key: call("/set", key=key, value="x" * 20_000),
+        lambda key: call("/cache/set", key=key, value="1"),
+        lambda key: call("/cache/delete", key=key),
+    ]
+    for number in range(1, 21):
+        drawn = chance.choices(kinds, [40, 40, 1, 20, 20], k=chance.choice([2, 5, 50, 600]))
+        writes = [make(chance.choice("abc")) for make in drawn]
+        made = {True: [], False: []}
+        for write, index in zip(writes, indexes(merge(api, writes, number)), strict=True):
+            made[write["call"].startswith("/cache/")].append(index)
+        assert all(each == sorted(each) for each in made.values()), writes
 
 
 def test_calls_that_copy_or_carry_more_than_an_entry_holds_are_all_made(api):
