@@ -56,7 +56,7 @@ func (j *Job) ackOptions(calls []txCall) fields {
 	}
 	options := fields{}.with("remove", s.removes)
 	if s.restartValue != nil {
-		options["restart"] = s.restartValue
+		options["restart"], options["taken"] = s.restartValue, []int{}
 	}
 	if s.journal != nil {
 		isSuccessor := func(call txCall) bool { return call.path == "/queue/push" && call.key == j.queue.name }

@@ -1508,7 +1508,7 @@ paths:
                 all_read: {type: boolean, default: false, x-since: 2.0.0,
                            description: Refuse the ack if a signal is unread.}
                 restart: {<<: *Value, x-since: 2.0.0,
-                          description: The job begins again with this value.}
+                          description: The job begins again with this value. It needs `taken`.}
                 remove: {type: boolean, default: false, x-since: 2.0.0,
                          description: 'The job ends as removed, as after a cancel.'}
                 encoding: {<<: *Encoding, x-since: 2.0.0}

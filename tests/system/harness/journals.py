@@ -19,7 +19,10 @@ def signal_by_key(client, order_key, name="go", value="2", key="q", **fields):
 
 
 def ack(client, lease, **fields):
-    return client.post("/queue/ack", {"key": lease["key"], "id": lease["id"]} | fields)
+    nothing_read = {"taken": []} if "restart" in fields else {}
+    return client.post(
+        "/queue/ack", {"key": lease["key"], "id": lease["id"]} | nothing_read | fields
+    )
 
 
 def postpone(client, lease, delay=600):

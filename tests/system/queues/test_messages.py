@@ -92,6 +92,16 @@ def test_only_a_job_that_has_never_run_is_removed_in_place_of_a_signal(api):
     assert [one["job"] for one in api.all_items("q")] == [ran]
 
 
+@pytest.mark.parametrize("fields", [{}, {"taken": None}])
+def test_a_restart_must_say_what_it_has_read(api, fields):
+    """Otherwise each round would read the same signal again."""
+    api.push("q", "v")
+    ack = {"key": "q", "id": take(api)["id"], "restart": "v"}
+    refusal = expect(api.post("/queue/ack", ack | fields), 400, "BAD_REQUEST")
+    assert "taken" in refusal.json["message"]
+    expect(api.post("/queue/ack", ack | {"taken": []}), 200)
+
+
 def test_a_dead_letter_has_run_even_after_its_retry(api):
     job = api.push("q", "v").json["job"]
     expect(api.nack("q", take(api)["id"], dead=True), 200)
@@ -143,7 +153,7 @@ def test_a_message_that_follows_a_cancel_restarts_its_job(api, send, removes):
     lease = take(api)
     expect(signal(api, job, "#cancel"), 200)
     send_message(api)
-    for wrong in {"restart": "new"}, {"result": "1"}:
+    for wrong in {"restart": "new", "taken": []}, {"result": "1"}:
         assert "'remove'" in expect(remove(lease, **wrong), 400).json["message"]
     expect(remove(lease, taken=[0], remove=removes), 200)
     lease = take(api)

@@ -343,7 +343,7 @@ export class Attempt {
 
   restart(value: unknown): void {
     this.#checkForAck("restart");
-    this.#ending = encode({ restart: jobValue(value) });
+    this.#ending = { ...encode({ restart: jobValue(value) }), taken: [] };
   }
 
   get restarts(): boolean {
