@@ -102,7 +102,8 @@ export function toJson(
     if (isUnsafe(value)) return rawJSON(value.toExponential());
     if (value === null && tagOf(this[key]) === "Date") refuse("an invalid Date");
     if (value === null || typeof value !== "object") return value;
-    if (isBytes(value) || isIterator(value) || OPAQUE.includes(tagOf(value))) {
+    if (isBytes(this[key])) refuseType("Uint8Array"); // A Buffer's toJSON has already run.
+    if (ArrayBuffer.isView(value) || isIterator(value) || OPAQUE.includes(tagOf(value))) {
       refuseType(tagOf(value));
     }
     if (value instanceof Payload && typeof value.value === "string") {

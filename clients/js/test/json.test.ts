@@ -25,6 +25,8 @@ test.each([
   -Infinity,
   new Date("next week"),
   new Uint8Array(1),
+  Buffer.from("invoice"),
+  new Float32Array(1),
   new Error("declined"),
   new Response("ok"),
   Promise.resolve(),
