@@ -145,7 +145,9 @@ test.each([undefined, true])("only with evict is a value a mere copy: %s", async
   await keyv.set("k", "old");
   const entry = await client.call<{ evict?: boolean }>("/cache/get?key=keyv/large/large:k");
   expect(entry.evict).toBe(evict);
+  using warn = vitest.vi.spyOn(console, "warn").mockReturnValue();
   expect(await keyv.set("k", "x".repeat(4_200_000))).toBe(false);
+  expect(warn.mock.calls.join().includes("keeps Keyv's old value")).toBe(!evict);
   expect(await keyv.get("k")).toBe(evict ? undefined : "old");
 });
 
