@@ -420,9 +420,13 @@ def _(example: Example, api: Client) -> None:
 
 @checks("A producer that survives crashes")
 def _(example: Example, api: Client) -> None:
-    expect(api.set("import 8/next", "300"), 200)  # as after a crash
+    expect(api.queue_new("plans", pause_for=600), 200)
     example.start()
-    until(lambda: api.get("import 8/next").status == 404, "the plan is done", 30)
+    until(lambda: api.all_items("plans"), "the plan waits", 30)
+    checkpoint = "next/" + api.all_items("plans")[0]["job"]  # a later batch has another job
+    expect(api.set(checkpoint, "300"), 200)  # as after a crash
+    expect(api.queue_new("plans", paused=False), 200)
+    until(lambda: api.get(checkpoint).status == 404, "the plan is done", 30)
     rows = [f"row {number}" for number in range(300, 1000)]
     assert [job["value"] for job in api.all_items("checks")] == rows
     progress = api.get_path("/queue/batch/get", key="import 8").json
