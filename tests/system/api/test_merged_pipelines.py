@@ -86,14 +86,28 @@ def test_drawn_writes_to_one_worker_are_made_in_their_order(api):
         lambda key: call("/set", key=key, value="x" * 20_000),
         lambda key: call("/cache/set", key=key, value="1"),
         lambda key: call("/cache/delete", key=key),
+        lambda _: call("/append", key="long", value="1"),
+        lambda _: call("/cache/touch", key="long", ttl=600),
     ]
+    for path in "/set", "/cache/set":
+        expect(api.post(path, {"key": "long", "value": "x" * 1_000_000}), 200)
     for number in range(1, 21):
-        drawn = chance.choices(kinds, [40, 40, 1, 20, 20], k=chance.choice([2, 5, 50, 600]))
+        weights = [chance.choice([1, 3, 40]) for _ in kinds]
+        drawn = chance.choices(kinds, weights, k=chance.choice([2, 5, 20, 50]))
+        drawn += chance.choices(kinds[:2], [50, 1], k=chance.choice([0, 300]))
         writes = [make(chance.choice("abc")) for make in drawn]
         made = {True: [], False: []}
         for write, index in zip(writes, indexes(merge(api, writes, number)), strict=True):
             made[write["call"].startswith("/cache/")].append(index)
         assert all(each == sorted(each) for each in made.values()), writes
+
+
+def test_a_large_deletion_lets_no_write_overtake_the_ones_behind_it(api):
+    for number in range(5):
+        expect(api.set(f"old/{number}", "x" * 1_000_000), 200)
+    writes = [call("/delete/prefix", prefix="old/"), call("/delete", key="k"), *sets("k")]
+    indexes(api.pipeline(*writes))
+    assert api.get("k").data == "1"
 
 
 def test_calls_that_copy_or_carry_more_than_an_entry_holds_are_all_made(api):
