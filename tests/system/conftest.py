@@ -4,6 +4,7 @@ import functools
 import os
 import subprocess
 import tempfile
+import zlib
 
 import pytest
 
@@ -31,6 +32,11 @@ DISK_FILES = {
 }
 # .ci/run takes only a sample of the tests in these folders: those with the mark `gate`.
 COSTLY_FOLDERS = {"cluster", "upgrade", "install", "faults", "openapi"}
+# In these it also takes the quick tests, and one in four of the others, chosen by their names.
+SAMPLED_FOLDERS = {
+    *("api", "events", "history", "insic", "monitoring", "node", "queues", "tenants"),
+    *("conformance", "on_celery", "other_languages"),
+}
 
 
 # ---- order and outcome of tests
@@ -53,8 +59,10 @@ def is_quick(item):
 
 def is_left_to_the_long_run(item):
     """Whether the test is of a costly kind, and is not part of its sample."""
-    marks = marks_of(item)
-    is_costly = item.path.parent.name in COSTLY_FOLDERS or "timing" in marks  # it runs alone
+    marks, folder = marks_of(item), item.path.parent.name
+    is_costly = folder in COSTLY_FOLDERS or "timing" in marks  # it runs alone
+    if folder in SAMPLED_FOLDERS and not is_quick(item):
+        is_costly |= zlib.crc32(item.name.encode()) % 4 != 0
     return is_costly and not marks & {"gate", "quick", "long"}
 
 

@@ -14,8 +14,6 @@ from .driver import INSIC, NAMES, Driver
 from .proxy import Proxy
 
 NO_ELECTIONS = {"electionTimeout": "3s"}  # when a busy machine holds up the leader
-LIKE = {"asyncio": "python", "eventlet": "gevent"}
-OWN_IN_ASYNCIO = {"test_calls", "test_streams"}
 
 
 def driver_of(test):
@@ -26,21 +24,8 @@ def is_wanted(test):
     return driver_of(test) != INSIC or test.get_closest_marker("also_insic")
 
 
-def repeats_another_driver(test, cases):
-    """Python's drivers share most of the library's code. So the gate leaves out asyncio where a
-    test has a case with threads, and eventlet where it has one with gevent."""
-    driver = driver_of(test)
-    if driver == "asyncio" and test.path.stem in OWN_IN_ASYNCIO:
-        return False
-    return driver in LIKE and (test.function, LIKE[driver]) in cases
-
-
 def pytest_collection_modifyitems(items):
     items[:] = filter(is_wanted, items)
-    cases = {(test.function, driver_of(test)) for test in items}
-    for test in items:
-        if repeats_another_driver(test, cases):
-            test.add_marker("long")
 
 
 def run_three(name, **settings):

@@ -179,6 +179,7 @@ def storm(make_cluster, make_proxy, get_driver):
     return proxy, run
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_each_effect_happens_once_and_everybody_sees_it(storm):

@@ -80,7 +80,6 @@ def processes(shell: Shell) -> Counter[str]:
     return Counter(name for name in shell("ps -o comm").split() if name.startswith("insi"))
 
 
-@pytest.mark.gate
 @pytest.mark.root
 @pytest.mark.slow
 @pytest.mark.timeout(600)  # it builds the tarball
