@@ -61,7 +61,8 @@ def is_left_to_the_long_run(item):
     """Whether the test is of a costly kind, and is not part of its sample."""
     marks, folder = marks_of(item), item.path.parent.name
     is_costly = folder in COSTLY_FOLDERS or "timing" in marks  # it runs alone
-    if folder in SAMPLED_FOLDERS and not is_quick(item):
+    is_in_make_test = item.path.parent.parent.name == "system" and is_quick(item)
+    if folder in SAMPLED_FOLDERS and not is_in_make_test:
         is_costly |= zlib.crc32(item.name.encode()) % 4 != 0
     return is_costly and not marks & {"gate", "quick", "long"}
 
