@@ -181,7 +181,8 @@ static void http_set_defaults(struct insic_http *http)
 #else
     HTTP_SET(http, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
 #endif
-    HTTP_SET(http, CURLOPT_BUFFERSIZE, HTTP_RECEIVE_BYTES);
+    /* libcurl refuses this if it still has the buffer of a lookup that has failed at once. */
+    (void)curl_easy_setopt(http->easy, CURLOPT_BUFFERSIZE, HTTP_RECEIVE_BYTES);
     HTTP_SET(http, CURLOPT_PROXY, "");
     HTTP_SET(http, CURLOPT_PATH_AS_IS, 1L); /* ".." is a valid key of a blob */
     HTTP_SET(http, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);

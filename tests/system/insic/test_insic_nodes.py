@@ -388,6 +388,15 @@ def test_client_skip_verify_takes_any_certificate(insic, certificates, secure):
     assert insic("--root", *READ).out == b"v\n"
 
 
+@pytest.mark.expiry
+def test_lookups_that_fail_at_once_are_ordinary_failures(insic):
+    """The resolver refuses an empty label without a query, often before libcurl first asks it."""
+    endpoints = ",".join(f"http://node{number}..invalid:1" for number in range(8))
+    for _ in range(10):
+        run = insic("--endpoint", endpoints, "--key", KEY, "--timeout", "300ms", *READ)
+        assert run.status == 1 and "..invalid" in run.error, run
+
+
 def test_an_endpoint_with_https_trusts_the_ca_of_the_configuration(insic, certificates, secure):
     endpoint = f"https://db.insi.test:{secure.port}"
     run = insic("--endpoint", endpoint, "--key", KEY, *READ)
