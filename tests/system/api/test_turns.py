@@ -335,7 +335,7 @@ def test_a_pop_that_is_left_costs_nothing_for_the_others(large_node, turns, reco
     expect(client.queue_new("q"), 200)
     waiting = [Raw(node.http_port) for _ in range(1500)]
     for raw in waiting:
-        raw.send(request("POST", "/queue/pop", token, body(key="q", wait=60)))
+        raw.send(request("POST", "/queue/pop", token, body(key="q", wait=60, lease=0)))
     expect(client.push("q", "first"), 200)
     fed = first_answered(waiting)
     assert fed.answer().json["value"] == "first"

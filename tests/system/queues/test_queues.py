@@ -203,7 +203,7 @@ def test_a_push_feeds_the_pop_that_waits(make_cluster):
 def test_an_empty_wait_ends_in_time_with_queue_empty(queue, patience):
     for wait in (0.001, 0.3, 1):
         begun = time.monotonic()
-        expect(queue.pop("q", wait=wait), 404, "QUEUE_EMPTY")
+        expect(queue.pop("q", wait=wait, lease=0), 404, "QUEUE_EMPTY")
         assert wait <= time.monotonic() - begun
         timing.expect_below(time.monotonic() - begun, wait + 2 * patience)
     assert expect(queue.push("q", "item"), 200).json["new_length"] == 1  # nobody waits any more
