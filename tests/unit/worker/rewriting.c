@@ -3,6 +3,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
+#include "base/clock.h"
 #include "base/os/path.h"
 #include "base/rng.h"
 #include "shm/map/map_compaction.h"
@@ -112,6 +113,8 @@ static void compaction_continue(struct map *map)
     if (!map_compaction_is_over(compaction)) {
         bool is_over;
         uint64_t limit_ns = rng_below(&rng, happens(2) ? 1000 : 100000);
+        if (happens(50)) /* a whole step, so that compactions also end on a slow machine */
+            limit_ns = 60 * NS_PER_S;
         cr_assert_eq(map_compaction_step(compaction, limit_ns, &is_over), 0);
     } else if (copy == NULL && happens(3)) {
         map_compaction_end(&compaction);
