@@ -284,11 +284,15 @@ def last_report(api):
     return int(expect(api.get("reports/schedule/report"), 200).data) // 60_000
 
 
-def check_shop(site, programs, orders, first_report):
-    def reports():
-        printed = sum(programs.log(f"shop-{name}").count("revenue: ") for name in SHOPS)
-        return printed - (last_report(api) - first_report)
+def minutes_without_report(api, programs):
+    """Since 1970, so it stays the same while each minute has one. None during a report."""
+    if not (minute := last_report(api)) or jobs(api, "reports"):
+        return None
+    printed = sum(programs.log(f"shop-{name}").count("revenue: ") for name in SHOPS)
+    return minute - printed if minute == last_report(api) else None
 
+
+def check_shop(site, programs, orders, unreported):
     with site.client("shop") as api:
         wait_equal(partial(jobs, api, "invoices"), 0, "all is billed")
         assert values(api, "order:") == {str(number): "2" for number in range(orders)}
@@ -296,7 +300,8 @@ def check_shop(site, programs, orders, first_report):
         assert counters(api, "") == {"revenue": 20 * orders, "stock": STOCK - 2 * orders}
         before = last_report(api)
         until(lambda: last_report(api) > before, "a new library reports", PATIENCE, 0.5)
-        wait_equal(reports, 1, "each minute has one report")
+        now = until(partial(minutes_without_report, api, programs), "it has ended", PATIENCE, 0.1)
+        assert now == unreported, "each minute has one report"
 
 
 @pytest.fixture
@@ -324,11 +329,10 @@ def test_a_user_follows_the_changelog(site, programs):
     with site.client("shop") as shop, site.client("office") as office:
         expect(office.queue_new("statistics", topics=["orders.*"]), 200)
         expect(shop.set("reports/schedule/report", "0"), 200)  # so the first report comes at once
-        first, *others = SHOPS
-        programs.deploy(first, SHIPPED)
-        first_report = until(partial(last_report, shop), "the first report", PATIENCE, 0.1)
-        for language in others:  # their builds can take minutes
+        for language in SHOPS:
             programs.deploy(language, SHIPPED)
+        count = partial(minutes_without_report, shop, programs)
+        unreported = until(count, "the first report", PATIENCE, 0.1)
     programs.shop("python", "restock", str(STOCK))
 
     changelog = Changelog()
@@ -341,7 +345,7 @@ def test_a_user_follows_the_changelog(site, programs):
     for name in "producer-python", "producer-go":
         programs.stop(name)
     check_office(site, programs, customers.scripts)
-    check_shop(site, programs, customers.orders, first_report)
+    check_shop(site, programs, customers.orders, unreported)
     for name in list(programs.running):
         programs.stop(name)
     for machine in site.nodes:
