@@ -128,8 +128,7 @@ static void try_body(struct slice input)
 static void give_bodies(void (*add)(struct slice seed))
 {
     static const char *const texts[] = {
-        "{\"key\":\"a\",\"value\":{\"list\":[1,-2.5e3,true,false,null,{}],\"text\":\"\\u00e9\\n\"}"
-        "}",
+        "{\"key\":\"a\",\"value\":{\"list\":[1,-2.5e3,true,false,null,{}],\"t\":\"\\u00e9\\n\"}}",
         "{\"topic\":\"orders/7\",\"data\":[ \"\\ud83d\\ude00\" , 18446744073709551616 ]}",
         "{\"items\":[{\"key\":\"a\",\"value\":\"1\"},{\"key\":\"b\",\"value\":\"\xc3\xa9\"}]}"};
     give_texts(texts, COUNT(texts), add);

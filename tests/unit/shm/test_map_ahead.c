@@ -10,7 +10,7 @@
 
 #define PAGES 4096ul
 #define VALUE_BYTES (PAGES * 4096)
-#define FAULTS (PAGES / 8)
+#define FAULTS ((long)PAGES / 8)
 
 TestSuite(map_ahead, .init = random_map_init, .fini = random_map_fini, .timeout = 60);
 
