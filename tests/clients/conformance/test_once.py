@@ -69,6 +69,10 @@ def leaves_doubt(answer):
     return is_page and not 300 <= answer.status < 500 or any(one in answer.body for one in doubts)
 
 
+def lacks_queue(answer):
+    return answer is not None and b"QUEUE_NOT_FOUND" in answer.body
+
+
 class Round:
     """Its keys, queues and topics begin with its name."""
 
@@ -320,8 +324,10 @@ class Round:
             may_be_reset = write.began < self.meddler.went_down_at  # unseen by the proxy
             is_right = may_be_reset or None in answers or any(map(leaves_doubt, answers))
             return None if is_right else "is needlessly unknown"
+        # A missing queue proves that the attempts before it were not applied.
+        latest = itertools.takewhile(lambda one: not lacks_queue(one), reversed(answers))
         # A real node gives these to each copy or to none.
-        if is_applied and None in answers and not error.is_a("BadRequest", "PayloadTooLarge"):
+        if is_applied and None in latest and not error.is_a("BadRequest", "PayloadTooLarge"):
             return "was applied despite its error"
         return None
 
