@@ -198,6 +198,7 @@ class Entity:
 
     def __init__(self, number, chance):
         self.key, self.seed = f"entities/{number}", chance.random()
+        self.restarts_first = number % 3 == 0  # drawn, none of the entities might ever restart
         self.sent = 0  # the messages are numbered from 0
         self.cancels = {}  # what they have returned, by the number of the messages before them
         self.read = set()  # the steps whose results a run has got
@@ -206,7 +207,8 @@ class Entity:
         chance = random.Random(f"{self.seed} {round}")  # all runs of a round take the same path
         turns, pause = chance.randint(1, 4), chance.choice([0, 0.1, 0.3])
         restart = {"restart": f"{self.key} {int(round) + 1}"}
-        endings = [{}, {}, restart] if round == "0" else [{}, restart, restart]
+        first_ending = restart if self.restarts_first else {}
+        endings = [first_ending] if round == "0" else [{}, restart, restart]
         ending, after_cancel = chance.choice(endings), chance.choice([{}, {"cancelled": True}])
         try:
             for turn in range(turns):
