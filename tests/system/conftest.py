@@ -32,11 +32,12 @@ DISK_FILES = {
 }
 # .ci/run takes only a sample of the tests in these folders: those with the mark `gate`.
 COSTLY_FOLDERS = {"cluster", "upgrade", "install", "faults", "openapi"}
-# In these it also takes the quick tests, and one in four of the others, chosen by their names.
+# In these it also takes the quick tests, and those of the others that are drawn by their names.
 SAMPLED_FOLDERS = {
     *("api", "events", "history", "insic", "monitoring", "node", "queues", "tenants"),
     *("conformance", "on_celery", "other_languages"),
 }
+TESTS_PER_DRAW = 8
 
 
 # ---- order and outcome of tests
@@ -57,13 +58,17 @@ def is_quick(item):
     )
 
 
+def is_drawn(item):
+    return zlib.crc32(item.name.encode()) % TESTS_PER_DRAW == 0
+
+
 def is_left_to_the_long_run(item):
     """Whether the test is of a costly kind, and is not part of its sample."""
     marks, folder = marks_of(item), item.path.parent.name
     is_costly = folder in COSTLY_FOLDERS or "timing" in marks  # it runs alone
     is_in_make_test = item.path.parent.parent.name == "system" and is_quick(item)
     if folder in SAMPLED_FOLDERS and not is_in_make_test:
-        is_costly |= zlib.crc32(item.name.encode()) % 4 != 0
+        is_costly |= not is_drawn(item)
     return is_costly and not marks & {"gate", "quick", "long"}
 
 
@@ -79,6 +84,8 @@ def pytest_collection_modifyitems(items):
             item.add_marker("long")
         if is_quick(item):
             item.add_marker("quick")
+            if is_drawn(item):
+                item.add_marker("sanitized")
         # One browser at a time. Each takes as much processor time as a whole suite beside it.
         if "shared_chromium" in item.fixturenames:
             item.add_marker(pytest.mark.xdist_group("browser"))
