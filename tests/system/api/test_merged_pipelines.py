@@ -3,12 +3,14 @@
 import random
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from itertools import batched
 
 import pytest
 
 from harness import metrics, quotas, seeds
 from harness.client import expect, results_of
 from harness.idempotency import BUMP, NAME, REPLAYED, WRITES, calls, first_time, send
+from harness.journals import postpone
 from harness.merged import attempt, call, indexes, merge, sets, with_slots
 from harness.subscriber import Stream
 from harness.wait import until
@@ -108,6 +110,42 @@ def test_a_large_deletion_lets_no_write_overtake_the_ones_behind_it(api):
     writes = [call("/delete/prefix", prefix="old/"), call("/delete", key="k"), *sets("k")]
     indexes(api.pipeline(*writes))
     assert api.get("k").data == "1"
+
+
+def lease_jobs(api, count, size):
+    expect(api.queue_new("q", lease=600), 200)
+    for _ in range(0, count, 100):
+        indexes(api.pipeline(*[call("/queue/push", key="q", value="x" * size)] * min(count, 100)))
+    leases = []
+    while len(leases) < count:
+        leases += expect(api.pop("q", count=100), 200).json["items"]
+    return leases
+
+
+@pytest.mark.parametrize(
+    "path, count, size, per_call",
+    [("/queue/ack", 4400, 1, 100), ("/queue/nack", 6, 900_000, 1), ("/queue/nack", 300, 20_000, 1)],
+)
+def test_calls_that_name_many_or_large_jobs_keep_their_order(api, path, count, size, per_call):
+    ids = [lease["id"] for lease in lease_jobs(api, count, size)]
+    writes = [call(path, key="q", ids=list(some)) for some in batched(ids, per_call, strict=True)]
+    writes += [call("/queue/purge", key="q"), call("/queue/push", key="q", value="new")]
+    made = indexes(api.pipeline(*writes))
+    assert made == sorted(made)
+    assert api.queue_length("q").json["length"] == 1
+
+
+def test_calls_behind_a_stop_are_made_and_no_write_to_a_key_is_among_them(api):
+    leases = lease_jobs(api, 7, 900_000)
+    for lease in leases:
+        postpone(api, lease | {"key": "q"})
+    signal = {"key": "q", "signal": "go", "value": "1", "optional": True}  # hides the job's size
+    wakes = [call("/queue/signal", job=lease["job"], **signal) for lease in leases]
+    indexes(
+        api.pipeline(*wakes, call("/cache/set", key="k", value="1"), call("/cache/delete", key="k"))
+    )
+    assert api.queue_length("q").json["length"] == 7
+    expect(api.cache_get("k"), 404)
 
 
 def test_calls_that_copy_or_carry_more_than_an_entry_holds_are_all_made(api):

@@ -63,7 +63,7 @@ def test_writes_are_refused_before_the_disk_is_full_and_deleting_keys_makes_room
     client.close()
 
 
-@pytest.mark.extra
+@pytest.mark.gate
 def test_the_deletes_of_a_pipeline_pass_beside_calls_that_grow(small):
     cluster, _, disk = small
     client = cluster.tenant("tenant")
