@@ -84,8 +84,8 @@ def pytest_collection_modifyitems(items):
             item.add_marker("long")
         if is_quick(item):
             item.add_marker("quick")
-            if is_drawn(item):
-                item.add_marker("sanitized")
+        if item.get_closest_marker("quick") and is_drawn(item):
+            item.add_marker("sanitized")
         # One browser at a time. Each takes as much processor time as a whole suite beside it.
         if "shared_chromium" in item.fixturenames:
             item.add_marker(pytest.mark.xdist_group("browser"))
