@@ -135,17 +135,51 @@ def test_calls_that_name_many_or_large_jobs_keep_their_order(api, path, count, s
     assert api.queue_length("q").json["length"] == 1
 
 
-def test_calls_behind_a_stop_are_made_and_no_write_to_a_key_is_among_them(api):
+@pytest.mark.expiry
+def test_late_acks_are_made_before_a_pop_behind_them(api):
+    """The ack of a job that has returned to its queue copies it."""
+    ids = [lease["id"] for lease in lease_jobs(api, 50, 100_000)]
+    expect(api.post("/queue/extend", {"key": "q", "ids": ids, "lease": 1}), 200)
+    until(lambda: api.queue_length("q").json["length"] == len(ids), "the leases end")
+    acks = [call("/queue/ack", key="q", id=one) for one in ids]
+    answers = api.pipeline(*acks, call("/queue/pop", key="q", lease=600))
+    assert errors(answers) == [None] * len(ids) + ["QUEUE_EMPTY"]
+
+
+def test_drawn_calls_on_large_jobs_are_made_in_their_order(api):
+    chance = random.Random(seeds.draw())
+    large, priority = "x" * 300_000, lambda: chance.randint(-9, 9)
+    kinds = [
+        lambda key: call("/queue/signal", key="q", order_key=key, signal="m", value="1", start="s"),
+        lambda key: call("/queue/push", key="q", value="1", unique=key, priority=priority()),
+        lambda _: call("/queue/push", key="q", value="1"),
+        lambda key: call("/cache/set", key=key, value="1"),
+        lambda key: call("/cache/delete", key=key),
+    ]
+    expect(api.queue_new("q"), 200)
+    for _ in range(40):
+        weights = [chance.choice([1, 10, 300]) for _ in kinds]
+        drawn = chance.choices(kinds, weights, k=chance.choice([20, 60, 300]))
+        writes = [call("/queue/push", key="q", value=large, order_key=k, unique=k) for k in "ab"]
+        writes += [make(chance.choice("ab")) for make in drawn] + [call("/queue/purge", key="q")]
+        made = indexes(api.pipeline(*writes))
+        assert made == sorted(made), writes[2:]
+        assert api.queue_length("q").json["length"] == 0
+
+
+@pytest.mark.parametrize("last", ["/cache/set", "/cache/delete"])
+def test_calls_that_wake_large_jobs_keep_their_order(api, last):
+    """After a set, all are one entry, which the worker stops. A delete needs another entry."""
     leases = lease_jobs(api, 7, 900_000)
     for lease in leases:
         postpone(api, lease | {"key": "q"})
-    signal = {"key": "q", "signal": "go", "value": "1", "optional": True}  # hides the job's size
-    wakes = [call("/queue/signal", job=lease["job"], **signal) for lease in leases]
-    indexes(
-        api.pipeline(*wakes, call("/cache/set", key="k", value="1"), call("/cache/delete", key="k"))
-    )
+    signal = {"key": "q", "signal": "go", "value": "1", "optional": True}
+    writes = [call("/queue/signal", job=lease["job"], **signal) for lease in leases]
+    writes += [call("/cache/set", key="k", value="1")]
+    writes += [call(last, key="k", **({"value": "2"} if last == "/cache/set" else {}))]
+    made = indexes(api.pipeline(*writes))
+    assert made == sorted(made)
     assert api.queue_length("q").json["length"] == 7
-    expect(api.cache_get("k"), 404)
 
 
 def test_calls_that_copy_or_carry_more_than_an_entry_holds_are_all_made(api):
