@@ -20,6 +20,9 @@ void request_start(struct request *request, const char *allow);
  * deadline. Not from within the function that begins the wait. */
 void request_resume(struct request *request);
 
+/* Whether the request is between two steps of its handler (request_again). */
+bool request_waits_for_step(const struct request *request);
+
 /* For request_pause: the request reads again in the loop's next turn. Unlike a step of long work,
  * this is never refused, and serves a client that has closed its end. */
 void request_yield(struct request *request);

@@ -104,6 +104,15 @@ def test_drawn_writes_to_one_worker_are_made_in_their_order(api):
         assert all(each == sorted(each) for each in made.values()), writes
 
 
+@pytest.mark.parametrize("before, behind", [(20, 0), (0, 1), (20, 20)])
+def test_a_write_that_takes_several_steps_to_parse_keeps_its_place(api, before, behind):
+    escaped, append = '"' * 500_000, call("/append", key="k", value="+")
+    expect(api.set("k", "x" * 500_000), 200)
+    made = indexes(api.pipeline(*[append] * before, *sets("k", escaped), *[append] * behind))
+    assert made == sorted(made)
+    assert api.get("k").data.removeprefix(escaped) == "+" * behind
+
+
 def test_a_large_deletion_lets_no_write_overtake_the_ones_behind_it(api):
     for number in range(5):
         expect(api.set(f"old/{number}", "x" * 1_000_000), 200)
