@@ -176,19 +176,21 @@ def test_drawn_calls_on_large_jobs_are_made_in_their_order(api):
         assert api.queue_length("q").json["length"] == 0
 
 
-@pytest.mark.parametrize("last", ["/cache/set", "/cache/delete"])
-def test_calls_that_wake_large_jobs_keep_their_order(api, last):
+@pytest.mark.parametrize(
+    "last, status",
+    [(call("/cache/set", key="k", value="2"), 200), (call("/cache/delete", key="k"), 404)],
+)
+def test_calls_that_wake_large_jobs_keep_their_order(api, last, status):
     """After a set, all are one entry, which the worker stops. A delete needs another entry."""
     leases = lease_jobs(api, 7, 900_000)
     for lease in leases:
         postpone(api, lease | {"key": "q"})
     signal = {"key": "q", "signal": "go", "value": "1", "optional": True}
     writes = [call("/queue/signal", job=lease["job"], **signal) for lease in leases]
-    writes += [call("/cache/set", key="k", value="1")]
-    writes += [call(last, key="k", **({"value": "2"} if last == "/cache/set" else {}))]
-    made = indexes(api.pipeline(*writes))
+    made = indexes(api.pipeline(*writes, call("/cache/set", key="k", value="1"), last))
     assert made == sorted(made)
     assert api.queue_length("q").json["length"] == 7
+    expect(api.cache_get("k"), status)
 
 
 def test_calls_that_copy_or_carry_more_than_an_entry_holds_are_all_made(api):
