@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/log.h"
+#include "base/os/failpoint.h"
 #include "procs/raft/members/found_once.h"
 #include "procs/raft/members/recovery_id.h"
 #include "procs/raft/replica_state.h"
@@ -13,6 +14,7 @@ static void replica_enter(void *arg, const uint8_t cluster[WAL_CLUSTER_BYTES])
 {
     struct replica *replica = arg;
     char id[2 * WAL_CLUSTER_BYTES + 1];
+    FAILPOINT("join_accepted");
     replica->maps.may_be_old = true;
     int error = marks_write(&replica->process->paths, MARK_OLD_MAPS, slice_text(""));
     error = error != 0 ? error : wal_set_cluster(replica->wal, cluster, false);

@@ -8,6 +8,10 @@
  *     ...
  *                              <- ACK transfer, the end     all is complete, verified, in place
  *
+ * The sender repeats its OFFER until it has an answer. Either can be lost while the sender's
+ * connection stays: a node that has not joined yet drops the OFFER, and answers use another
+ * connection.
+ *
  * Either side ends a transfer with ABORT. A position counts through the files of a snapshot, in the
  * order of the workers. A chunk lies within one file. Chunks have no checksum: frames are
  * authenticated, and the manifest has a SHA-256 of each file.

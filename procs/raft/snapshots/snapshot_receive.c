@@ -247,6 +247,9 @@ void snapshot_receive_on_offer(struct snapshot_receive *receive, uint64_t from,
                                const struct peer_snapshot_offer *offer)
 {
     const struct snapshot_receive_hooks *hooks = &receive->hooks;
+    if (receive->snapshot && from == receive->from && offer->transfer == receive->transfer &&
+        offer->term == receive->term)
+        return; /* a repeat: the ACKs of this transfer answer it */
     struct snapshot *snapshot = mem_alloc(sizeof(*snapshot));
     int error = snapshot_decode(snapshot, offer->manifest);
     if (error == 0 && snapshot->term > offer->term)

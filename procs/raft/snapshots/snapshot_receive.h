@@ -52,8 +52,9 @@ void snapshot_receive_init(struct snapshot_receive *receive, const char *folder,
                            const struct snapshot_receive_hooks *hooks);
 void snapshot_receive_fini(struct snapshot_receive *receive); /* waits until the helper is done */
 
-/* Messages of the sender, which is named by its raft id. Every offer is answered. Chunks and aborts
- * of other transfers are ignored. E_INVALID: the sender breaks the protocol. */
+/* Messages of the sender, which is named by its raft id. Every offer is answered, except a repeat
+ * of the current one. Chunks and aborts of other transfers are ignored. E_INVALID: the sender
+ * breaks the protocol. */
 void snapshot_receive_on_offer(struct snapshot_receive *receive, uint64_t from,
                                const struct peer_snapshot_offer *offer);
 int snapshot_receive_on_chunk(struct snapshot_receive *receive, uint64_t from,

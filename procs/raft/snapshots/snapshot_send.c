@@ -48,7 +48,7 @@ struct snapshot_send {
     uint64_t timed_position, timed_ns; /* when this position was sent; 0: nothing is being timed */
     uint64_t quickest_ns;              /* the quickest answer, to a chunk or the OFFER */
     uint64_t begin_ns, begin_position, heard_ns;
-    struct loop_timer silence;
+    struct loop_timer timer; /* repeats the OFFER, and ends a silence */
 };
 
 /* ---- ending ---- */
@@ -59,7 +59,7 @@ void snapshot_send_free(struct snapshot_send **send_pointer)
     *send_pointer = NULL;
     if (!send)
         return;
-    loop_timer_clear(send->options.loop, &send->silence);
+    loop_timer_clear(send->options.loop, &send->timer);
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         if (send->fds[i] >= 0)
             close(send->fds[i]);
@@ -74,7 +74,7 @@ void snapshot_send_cancel(struct snapshot_send **send_pointer)
     *send_pointer = NULL;
     if (!send)
         return;
-    loop_timer_clear(send->options.loop, &send->silence);
+    loop_timer_clear(send->options.loop, &send->timer);
     if (send->state > SEND_OFFERING && send->state != SEND_OVER) {
         const struct peer_snapshot_abort abort = {send->options.transfer, E_CLOSED};
         (void)send->options.hooks.abort(send->options.hooks.arg, &abort);
@@ -92,7 +92,7 @@ static void send_end(struct snapshot_send *send, int error)
     if (send->state == SEND_OVER)
         return;
     send->state = SEND_OVER;
-    loop_timer_clear(send->options.loop, &send->silence);
+    loop_timer_clear(send->options.loop, &send->timer);
     if (error != 0)
         LOG_WARN("snapshot_not_sent", LOG_U64("index", send->snapshot->index),
                  LOG_U64("transfer", send->options.transfer), LOG_U64("position", send->acked),
@@ -199,7 +199,8 @@ static void send_try_offer(struct snapshot_send *send)
     const struct peer_snapshot_offer offer = {.transfer = send->options.transfer,
                                               .term = send->options.term,
                                               .manifest = buf_slice(&send->manifest)};
-    send->timed_ns = loop_now_ns(send->options.loop);
+    if (send->state == SEND_OFFERING) /* a late answer must not pass for a quick one to a repeat */
+        send->timed_ns = loop_now_ns(send->options.loop);
     int error = hooks->offer(hooks->arg, &offer);
     if (error == 0)
         send->state = SEND_OFFERED;
@@ -237,7 +238,7 @@ static void send_begin_flow(struct snapshot_send *send, uint64_t position)
 {
     send->state = SEND_FLOWING;
     send->next = send->sent = send->acked = send->begin_position = position;
-    loop_timer_set(send->options.loop, &send->silence,
+    loop_timer_set(send->options.loop, &send->timer,
                    send->heard_ns + SNAPSHOT_SEND_SILENCE_MS * NS_PER_MS);
     LOG_INFO("snapshot_send_begun", LOG_U64("index", send->snapshot->index),
              LOG_U64("transfer", send->options.transfer), LOG_U64("position", position),
@@ -278,19 +279,27 @@ void snapshot_send_on_peer_gone(struct snapshot_send *send)
     send_end(send, E_PEER_DOWN);
 }
 
-static void send_on_silence(void *arg)
+static void send_on_timer(void *arg)
 {
     struct snapshot_send *send = arg;
     bool is_flowing = send->state == SEND_FLOWING;
     uint64_t wait_ms = is_flowing ? SNAPSHOT_SEND_SILENCE_MS : SNAPSHOT_SEND_TIMEOUT_MS;
     uint64_t due_ns = send->heard_ns + wait_ms * NS_PER_MS;
-    if (loop_now_ns(send->options.loop) >= due_ns) {
+    uint64_t now_ns = loop_now_ns(send->options.loop);
+    if (now_ns >= due_ns) {
         const struct peer_snapshot_abort abort = {send->options.transfer, E_TIMEOUT};
         (void)send->options.hooks.abort(send->options.hooks.arg, &abort);
         send_end(send, E_TIMEOUT);
         return;
     }
-    loop_timer_set(send->options.loop, &send->silence, due_ns);
+    if (is_flowing) {
+        loop_timer_set(send->options.loop, &send->timer, due_ns);
+        return;
+    }
+    /* The pauses double, because a receiver may need long to answer, and queue each repeat. */
+    uint64_t pause_ns = MAX(SNAPSHOT_SEND_OFFER_MS * NS_PER_MS, now_ns - send->heard_ns);
+    loop_timer_set(send->options.loop, &send->timer, MIN(now_ns + pause_ns, due_ns));
+    send_try_offer(send);
 }
 
 /* ---- beginning ---- */
@@ -323,8 +332,7 @@ static void send_on_opened(struct helper_job *job)
     }
     send->state = SEND_OFFERING;
     send->heard_ns = loop_now_ns(send->options.loop);
-    send_on_silence(send);
-    send_try_offer(send);
+    send_on_timer(send);
 }
 
 struct snapshot_send *snapshot_send_new(const struct snapshot_send_options *options)
@@ -337,7 +345,7 @@ struct snapshot_send *snapshot_send_new(const struct snapshot_send_options *opti
     send->window = SNAPSHOT_SEND_WINDOW_MIN;
     send->quickest_ns = UINT64_MAX;
     send->step.send = send;
-    send->silence = (struct loop_timer){.fire = send_on_silence, .arg = send};
+    send->timer = (struct loop_timer){.fire = send_on_timer, .arg = send};
     send->begin_ns = loop_now_ns(options->loop);
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         send->fds[i] = -1;

@@ -21,6 +21,7 @@
 #define SNAPSHOT_SEND_WINDOW_MAX (8u << 20)
 #define SNAPSHOT_SEND_SOON_MS 50        /* a chunk queued less: the window grows */
 #define SNAPSHOT_SEND_LATE_MS 200       /* a chunk queued longer: the window shrinks */
+#define SNAPSHOT_SEND_OFFER_MS 1000     /* until the first repeat of an unanswered OFFER */
 #define SNAPSHOT_SEND_SILENCE_MS 10000  /* the receiver sends an ACK each second ... */
 #define SNAPSHOT_SEND_TIMEOUT_MS 600000 /* ... after it has checksummed what it already has */
 

@@ -20,7 +20,7 @@ from harness.damage import remove_checksums
 from harness.leading import lead
 from harness.rescue import HISTORY
 from harness.settings import PATIENT, SHORT
-from harness.snapshots import SMALL, VALUE, outrun, write
+from harness.snapshots import SMALL, VALUE, cut_logs, outrun, write
 from harness.steered_jobs import SteeredJobs
 from harness.wait import until
 from harness.writers import Writers
@@ -379,6 +379,19 @@ def test_killed_anywhere_while_it_gets_a_snapshot_a_node_catches_up(three, point
         follower.start(environment={"INSI_TEST_FAIL": f"{point}:kill:{mark}"})
         wait_caught_up(three, token)
         assert os.path.exists(mark), f"{point} was not passed"
+
+
+@pytest.mark.extra
+def test_a_member_that_is_offered_one_before_it_has_joined_gets_it_later(make_cluster):
+    """The newcomer is killed after the leader has added it, and drops what arrives until it has
+    asked again. For an election timeout, the leader takes it for a member that answers."""
+    cluster = make_cluster(1, raft={"electionTimeout": "10s"}).start()
+    cut_logs(cluster.nodes)
+    newcomer, mark = cluster.add_node(), cluster.scratch.file("killed")
+    newcomer.start(wait=False, environment={"INSI_TEST_FAIL": f"join_accepted:kill:{mark}"})
+    newcomer.log.wait_for("snapshot_installed", timeout=30)
+    assert os.path.exists(mark)
+    cluster.wait_equal()
 
 
 @pytest.mark.extra

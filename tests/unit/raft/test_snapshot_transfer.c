@@ -238,6 +238,30 @@ Test(snapshot_transfer, an_offer_that_is_not_wanted_ends_with_the_reason)
     cr_assert_eq(transfer.chunks, 0);
 }
 
+/* A node that has not joined yet drops an offer. One that has not dialed back cannot answer. */
+static void drop_offer_then_answer(int judgement)
+{
+    for (unsigned at = 1; at <= 2; at++) {
+        transfer.delivered = transfer.sent = transfer.failed = 0;
+        transfer.judgement = judgement;
+        transfer.drop_at = at;
+        transfer_begin();
+        TRANSFER_WAIT(transfer.sent + transfer.failed > 0 && transfer.count == 0);
+        cr_assert_eq(transfer.error, judgement == E_EXISTS ? 0 : judgement, "dropped %u", at);
+        if (judgement == 0) {
+            transfer_expect_equal();
+            cr_assert_eq(snapshot_store_remove(transfer.to, 100), 0);
+        }
+    }
+}
+
+Test(snapshot_transfer, an_offer_or_its_answer_may_be_lost_while_the_connection_stays)
+{
+    drop_offer_then_answer(0);
+    drop_offer_then_answer(E_EXISTS);
+    drop_offer_then_answer(E_BUSY);
+}
+
 /* ---- several of them ---- */
 
 static void offer(uint64_t from, uint64_t number, uint64_t term)
@@ -255,6 +279,18 @@ Test(snapshot_transfer, a_second_offer_of_the_same_sender_takes_the_first_ones_p
     offer(TRANSFER_SENDER, 77, 7);
     transfer_begin();
     expect_received();
+}
+
+Test(snapshot_transfer, a_repeated_offer_that_crosses_its_answer_changes_nothing)
+{
+    transfer.holds = true;
+    offer(TRANSFER_SENDER, 1, 7);
+    TRANSFER_WAIT(transfer.receive.is_prepared);
+    offer(TRANSFER_SENDER, 1, 7);
+    const struct peer_snapshot_chunk chunk = {1, 0, slice_text("the first")};
+    cr_assert_eq(snapshot_receive_on_chunk(&transfer.receive, TRANSFER_SENDER, &chunk), 0);
+    offer(TRANSFER_SENDER, 1, 8); /* a sender that has restarted counts from 1 again */
+    cr_assert_eq(transfer.receive.term, 8);
 }
 
 Test(snapshot_transfer, what_belongs_to_a_transfer_that_has_ended_is_passed_over)

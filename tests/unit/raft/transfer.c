@@ -123,7 +123,8 @@ static void on_runner(void *)
         struct transfer_message message = transfer.queue[transfer.head];
         transfer.head = (transfer.head + 1) % TRANSFER_QUEUE;
         transfer.count--;
-        transfer_deliver(message.to_receiver, message.number, &message.bytes);
+        if (transfer.delivered != transfer.drop_at)
+            transfer_deliver(message.to_receiver, message.number, &message.bytes);
         buf_fini(&message.bytes);
     }
     if (transfer.count > 0 && !transfer.holds)

@@ -36,6 +36,7 @@ struct transfer {
 
     /* faults */
     unsigned cut_at;     /* the connection is lost instead of this message, 1, 2, ...; 0: never */
+    unsigned drop_at;    /* this message is lost, but the connection stays; 0: none */
     unsigned damage_at;  /* a bit of this chunk is flipped; 0: none */
     unsigned busy_every; /* each n-th try of the sender gets E_BUSY; 0: none */
     unsigned hold_at;    /* nothing arrives after this chunk; 0: everything does */
