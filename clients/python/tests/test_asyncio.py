@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import dataclasses
 import os
 import random
 import signal
@@ -13,7 +14,9 @@ import pytest
 
 import insi
 from insi._net.asyncio import AsyncioRuntime
-from insi._net.runtime import parse_json
+from insi._net.request import write_request
+from insi._net.runtime import now, parse_json
+from insi._net.session import ATTEMPT_TIMEOUT, Session
 
 
 def with_client(test):
@@ -343,6 +346,34 @@ async def test_concurrent_reads_are_batched_unless_their_values_are_large(db):
             with mock.patch("insi._net.session.parse_json", wraps=parse_json) as parse:
                 await asyncio.gather(*(db.cache.get("k") for _ in range(20)))
         assert parse.called == is_batched
+
+
+@with_client
+async def test_a_pipeline_that_is_refused_too_late_is_not_made_again_for_a_clone(db):
+    """A proxy replaces the success, and a clone of this machine takes the slots meanwhile."""
+    exchange, refused, stall = Session._exchange, [], 0
+
+    async def refuse_first_pipeline(session, endpoint, request, *rest):
+        nonlocal stall
+        answer = await exchange(session, endpoint, request, *rest)
+        if request.path != "/pipeline" or refused:
+            return answer
+        refused.extend(parse_json(request.body)["do"])
+        for call in refused:
+            clone = write_request(call["call"], {"key": "other", "delta": 1})
+            clone.headers["Idempotency-Slot"] = call["slot"] + "0"
+            await exchange(session, endpoint, clone, *rest)
+        stall = ATTEMPT_TIMEOUT
+        return dataclasses.replace(answer, status=413, json=None)
+
+    with (
+        mock.patch.object(Session, "_exchange", refuse_first_pipeline),
+        mock.patch("insi._net.pipeline.now", lambda: now() + stall * 1.1),
+    ):
+        adds = [db.counter("n").add(1) for _ in range(20)]
+        outcomes = await asyncio.gather(*adds, return_exceptions=True)
+    assert await db.counter("n").get() == 20
+    assert sum(isinstance(one, insi.OutcomeUnknown) for one in outcomes) == len(refused) > 0
 
 
 @with_client

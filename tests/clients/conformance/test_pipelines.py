@@ -98,7 +98,23 @@ def test_each_write_of_a_failed_pipeline_happens_once(db, api, proxy, fault):
         assert {(one.slot, one.body) for one in attempts} == {(call.slot, call.body)}
 
 
-def test_a_refused_pipeline_is_not_made_again_after_a_clone_has_taken_its_slots(db, api, proxy):
+def use_many_slots(db, proxy):
+    """A library may rule out a clone for a slot that is new."""
+    has_all = threading.Event()
+    proxy.on(is_add, hold(has_all), times=2 * BURST)
+    calls = [db.start("counter.add", key="other", amount="1") for _ in range(2 * BURST)]
+    proxy.wait_for(is_add, 2 * BURST)
+    has_all.set()
+    for call in calls:
+        call.result()
+
+
+@pytest.mark.parametrize("does_node_end", [False, True], ids=["stays", "ends"])
+def test_a_refused_pipeline_is_not_made_again_after_a_clone_has_taken_its_slots(
+    db, api, proxy, does_node_end
+):
+    """If the node ends, the attempt after the refusal cannot even be sent."""
+
     def write_as_clone(calls):
         for call in calls:
             name, _, number = call.slot.partition(":")
@@ -108,11 +124,17 @@ def test_a_refused_pipeline_is_not_made_again_after_a_clone_has_taken_its_slots(
     async def overtake(connection, pipeline):
         await connection.forward(pipeline)
         await asyncio.to_thread(write_as_clone, pipeline.calls)
-        await connection.respond(pipeline, Answer(413, b"a page"))
+        if does_node_end:
+            proxy.servers[connection.node].close()
+            for other in proxy.connections - {connection}:
+                other.abort()
+        await connection.respond(pipeline, Answer(413, b"a page", {"connection": "close"}))
 
+    use_many_slots(db, proxy)
+    earlier = len(proxy.pipelines)
     proxy.on_pipeline(overtake)
     jam = Jam(proxy)
-    calls = jam.pile_up(adding(db))
+    calls = jam.pile_up(adding(db), lambda: len(proxy.pipelines) > earlier)
     jam.is_over.set()
     until(lambda: all(call.ended.is_set() for call in calls), "all calls end", PATIENCE)
     failed = [call for call in calls if "error" in call.reply]
