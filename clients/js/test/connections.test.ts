@@ -296,7 +296,7 @@ describe("pipelines", () => {
 
 describe("slots", () => {
   /** A client of a node that gives the next requests to `faults`. */
-  async function played() {
+  async function played(options: Parameters<typeof client>[0] = {}) {
     const node = {
       faults: [] as ((response: ServerResponse, request: IncomingMessage) => void)[],
       slots: [] as (string | undefined)[],
@@ -306,7 +306,7 @@ describe("slots", () => {
       const fault = node.faults.shift();
       request.on("end", () => (fault ? fault(response, request) : response.end('{"results":[]}')));
     });
-    return { node, db: client({ endpoints }) };
+    return { node, db: client({ endpoints, ...options }) };
   }
   const reused = (response: ServerResponse) => refuse(response, 422, "KEY_REUSED");
 
@@ -320,6 +320,14 @@ describe("slots", () => {
     node.faults = [reused, reused];
     await expect(db.set("k", "4")).rejects.toThrow(KeyReused);
     expect(node.slots.slice(1).map((slot) => slot?.slice(-1))).toEqual(Array.from("212211"));
+  });
+
+  test("a redirect leaves a write in doubt, although fetch hides its status", async () => {
+    const { node, db } = await played({ fetch });
+    await db.set("k", "1");
+    node.faults = [(response) => response.writeHead(302, { location: "/" }).end(), reused];
+    await expect(db.set("k", "2")).rejects.toThrow(OutcomeUnknown);
+    expect(new Set(node.slots.slice(1)).size).toBe(1);
   });
 });
 
