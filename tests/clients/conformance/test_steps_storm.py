@@ -226,6 +226,10 @@ class Entity:
     def ended_steps(self):
         return self.read.copy()
 
+    def has_caught_up(self):
+        """Whether the last message was read, or a cancel has followed it."""
+        return f"read {self.sent - 1}" in self.read or self.cancels.get(self.sent)
+
     def begin_step(self, name, running):
         pass
 
@@ -427,6 +431,10 @@ class Storm:
 
     def send_messages(self, entity, chance):
         """They come in bursts, so they race with the end of their job. Any library sends each."""
+
+        def is_over():
+            return entity.has_caught_up() or self.has_ended.is_set()
+
         while not (self.is_calm.wait(chance.choice([0, 0, 0.3, 1, 2])) or self.has_ended.is_set()):
             queue, to = chance.choice(self.queues), {"order_key": entity.key}
             message = {"name": "message", "data": entity.sent, "start": f"{entity.key} 0"}
@@ -435,6 +443,9 @@ class Storm:
             if chance.random() < 0.1:
                 for job in queue.start("queue.items", **to).result(PATIENCE):
                     entity.cancels[entity.sent] = self.cancel(queue, job["id"])
+            # Senders that never wait outrun busy workers, and cancels then drop most messages.
+            if chance.random() < 0.2:
+                until(is_over, f"{entity.key} reads its last message", 5 * PATIENCE, 0.05)
 
     def send(self, queue, job, chance):
         """Each signal comes early or late, by id or by order key, and some come twice."""
