@@ -14,6 +14,7 @@ import (
 type ticket struct {
 	key       string // empty if the cluster has decided the last request
 	slot      *slot
+	wasLost   bool // an attempt of any of its requests may have written
 	isInDoubt bool // a response was lost, a proxy may have refused only the response, or the slot is inherited
 	wasReused bool // the cluster has another body under the key, so no further request may follow
 }

@@ -469,11 +469,12 @@ static bool failover_is_unknown(const struct client_attempt *attempt)
 }
 
 /* Whether the response to a repeated write shows what has become of the first one. Other refusals
- * come from servers that did not check the idempotency key. */
+ * come from servers that did not check the idempotency key, or whose limits may be lower. */
 static bool failover_is_decided(const struct client_attempt *attempt)
 {
     return attempt && attempt->error == 0 && attempt->answer.status < 500 &&
-           !http_answer_refuses_client(&attempt->answer) && attempt->answer.status != 429;
+           !http_answer_refuses_client(&attempt->answer) && attempt->answer.status != 429 &&
+           attempt->answer.status != 413 && !failover_is_refusal(attempt, 400, "VALUE_TOO_LARGE");
 }
 
 /* Repeats a write until its outcome is known. The round is then the one that shows it. */

@@ -220,6 +220,16 @@ def test_push_many_does_not_repeat_parts_that_another_node_has_taken(db, api, pr
     assert ready_values(api) == list("abcd")
 
 
+def test_push_many_stays_in_doubt_if_the_smaller_transaction_is_refused_too(db, api, proxy):
+    batch, jobs, _ = begin(db)
+    jobs("queue.create")
+    proxy.on(has_parts, drop_answer)
+    proxy.on(has_parts, reply(answer(400, error_type="BATCH_TOO_LARGE", message="no")))
+    proxy.on(has_parts, reply(answer(507, error_type="STORAGE_FULL", message="no")))
+    batch.fails("batch.push_many", "OutcomeUnknown", queue=jobs, parts=list("abcd"))
+    assert ready_values(api) == list("abcd")
+
+
 def test_push_many_does_not_claim_that_nothing_was_written(connect, proxy):
     db = connect(timeout=5)
     batch, jobs, _ = begin(db)

@@ -326,8 +326,8 @@ class Round:
             return None if is_right else "is needlessly unknown"
         # A missing queue proves that the attempts before it were not applied.
         latest = itertools.takewhile(lambda one: not lacks_queue(one), reversed(answers))
-        # A real node gives these to each copy or to none.
-        if is_applied and None in latest and not error.is_a("BadRequest", "PayloadTooLarge"):
+        # A real node gives this to each copy or to none.
+        if is_applied and None in latest and not error.is_a("BadRequest"):
             return "was applied despite its error"
         return None
 

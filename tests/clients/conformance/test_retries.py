@@ -299,6 +299,8 @@ def test_one_unknown_outcome_outweighs_all_later_refusals(connect, proxy):
         rate_limited(1),
         refusal(507, "STORAGE_FULL"),
         refusal(401, "AUTHENTICATION_FAILED"),
+        refusal(413, "PAYLOAD_TOO_LARGE"),  # another node may have higher limits
+        refusal(400, "VALUE_TOO_LARGE"),
     ]
     writes = []
     for first in firsts:

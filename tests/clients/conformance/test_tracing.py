@@ -237,6 +237,19 @@ def test_a_refusal_that_hides_a_success_does_not_double_a_write(db, proxy, api, 
 
 
 @pytest.mark.extra
+def test_a_write_stays_in_doubt_if_it_is_refused_without_its_context_too(db, proxy, api):
+    jobs = queue_of(db)
+    jobs("queue.create")
+    for count, options in enumerate([{}, {"order_key": "k"}], 1):
+        proxy.heal()
+        proxy.on(is_traced, drop_answer)
+        proxy.on(is_traced, reply(refusal(400, "BAD_REQUEST")))
+        proxy.always(lambda sent: sent.has("/queue/push") and not is_traced(sent), reply(page(403)))
+        jobs.fails("queue.push", "OutcomeUnknown", value="v", **options)
+        assert len(headers_of(api)) == count
+
+
+@pytest.mark.extra
 def test_the_refusal_of_one_copy_does_not_double_a_write(db, proxy, api):
     jobs = queue_of(db)
     jobs("queue.create")
