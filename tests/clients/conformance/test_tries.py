@@ -1,7 +1,6 @@
 """Steps that may fail for good: `tries` and StepFailed."""
 
 import json
-import os
 
 import pytest
 
@@ -10,7 +9,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import NAMES, PATIENCE, PROGRAMS, also_green
+from .driver import PATIENCE, also_green
 from .proxy import drop_answer, has
 from .runs import (
     Player,
@@ -31,7 +30,6 @@ from .test_steps import begin, signal
 from .test_steps_faults import stop_during, take_away
 
 LINE = 'the "hotel" is down: é😀'
-OLD_DRIVERS = [f"1.2.0-{name}" for name in NAMES if name != "asyncio"]
 
 
 def retry_dead_letters(db):
@@ -428,32 +426,22 @@ def test_nothing_is_undone_if_a_stop_ends_the_wait_for_space(db, api, proxy):
     assert not steps_of(item := find(api, job)) and item["state"] == "ready"
 
 
-# ---- the libraries of 1.2.0
+# ---- journals of earlier releases
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("old", OLD_DRIVERS)
-def test_a_worker_of_1_2_0_runs_the_step_again_but_the_failure_wins(
-    db, api, get_driver, proxy, token, old
-):
-    if not os.access(os.path.join(PROGRAMS, f"driver-{old}"), os.X_OK):
-        pytest.skip("`make conformance` builds this driver after `make releases`")
+def test_a_failure_wins_over_a_later_result_of_its_step(db, api):
+    """A library of 1.2.0 knows no failures, so it runs the step again and adds its result."""
     jobs, job = begin(db, max_attempts=9)
     player = Player(jobs)
     run = player.next()
-    run.fail_step("book", 2)
-    run.reraise()
-    run = player.next()
-    run.fail_for_good("book", 2, fail=LINE)
+    run.fail_for_good("book", 2, final=LINE)
     run.suspends(sleep("before the undo"))
     player.stop()
 
     signal(jobs, job, "#skip")
-    player = Player(queue_of(get_driver(old).connect(endpoints=proxy.urls, token=token)))
-    run = player.next()
-    assert run.step("book", result=7) == 7
-    run.suspends(wait("go"))
-    player.stop()
-
-    signal(jobs, job, "go")
+    lease = expect(api.pop("jobs", wait=30, lease=600), 200).json["id"]
+    result = {"key": "jobs", "id": lease, "lease": 600, "step": "book", "value": "7"}
+    expect(api.post("/queue/step", result), 200)
+    expect(api.nack("jobs", lease), 200)
+    assert {"#failed book", "book"} <= set(steps_of(find(api, job)))
     assert Player(jobs).next().has_failed(step("book", 2)).endswith(LINE)
