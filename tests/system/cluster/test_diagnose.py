@@ -322,10 +322,11 @@ def test_the_maps_of_a_killed_node_leave_the_tmpfs_if_its_whole_folder_is_lost(s
 def test_maps_are_set_aside_if_only_raft_starts_without_the_log(cluster, stopped):
     cluster.allow("event=log_vanished")
     assert kept(stopped.start()) == ["older", "newest"]
+    raft, _ = stopped.signal_worker("raft", signal.SIGSTOP)  # or it may write the records again
     lose_log(stopped)
     for record in "log-end", "end-of-log":
         Path(stopped.data, record).unlink()
-    stopped.signal_worker("raft", signal.SIGKILL)
+    raft.signal(signal.SIGKILL)
     assert has_value(stopped.log.wait_for("maps_set_aside").fields["folder"])
     stopped.wait_ready()
     assert kept(stopped) == []
